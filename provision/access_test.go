@@ -10,7 +10,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// A local problem is reported once for all hosts, and no host is dialed.
+// CheckAccess reports a problem with the workstation's SSH files once, and not once for each host.
+// It connects to no host.
 func TestCheckAccess(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei")
 	names := []string{"shaolin", "wudang", "emei"}

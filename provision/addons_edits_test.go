@@ -12,8 +12,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// spellings lists equivalent manifests for each object, keyed by "KIND/NAME". VALUE is a
-// placeholder for a label.
+// spellings lists different ways to write the manifest of the same Kubernetes object. The map's key
+// is "KIND/NAME". In each manifest, the test replaces VALUE with a label.
 var spellings = map[string][]string{
 	"ConfigMap/edited": {
 		"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: edited, labels: {VALUE}}",
@@ -33,9 +33,10 @@ var spellings = map[string][]string{
 	},
 }
 
-// randomEdits moves objects between API versions, equivalent manifests, files, add-ons and charts.
-// After each apply, exactly the desired objects must exist. An object that is desired both before
-// and after an edit must keep its UID.
+// randomEdits edits the add-ons at random and applies after each edit. An edit may change how an
+// object's manifest is written, or move the object to another file, add-on or chart. After each
+// apply, exactly the desired objects must exist. An object that is desired both before and after an
+// edit must keep its UID, which shows that it was not recreated.
 func randomEdits(t *testing.T, w *addonWorld) {
 	for name, value := range map[string]string{"rapid.seed": "1", "rapid.checks": "4", "rapid.shrinktime": "1ms", "rapid.nofailfile": "true"} {
 		if given := flag.Lookup(name); given.Value.String() == given.DefValue {

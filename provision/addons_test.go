@@ -206,7 +206,8 @@ func hiddenSecrets(t *testing.T, w *addonWorld) {
 	shows(t, d, "password: (sensitive, after)")
 	hidden(outputs(t, d))
 
-	// The API server's error message quotes a value that has the wrong type.
+	// The last password is a number, so the API server rejects the Secret and quotes the password
+	// in its error message.
 	template := fmt.Sprintf(secret, "{{ .Values.db.password }}") + configMap("url", `url: "db://app:{{ .Values.db.password }}@db"`)
 	for _, password := range []string{"OLD-tiger-111", "NEW-zebra-222", "98765432"} {
 		w.blocks = w.chart(t, "database", template, fmt.Sprintf("values = { db = { password = %q } }", password))
@@ -310,7 +311,7 @@ func interruptedAddon(t *testing.T, w *addonWorld) {
 	w.blocks = w.manifest(t, "typo", configMap("typo", "")+deployment("typo"), `timeout = "1h"`) + w.chart(t, "slow", deployment("slow"), `timeout = "1h"`)
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
-	var early fact.State // the state that a kill after the first change would leave
+	var early fact.State // the host's state file as it would be if the apply were killed after its first change
 	gates := 0
 	_, err := w.try(ctx, t, func(e Event) {
 		if e.Kind == Finished && early.Resources == nil {
@@ -407,9 +408,9 @@ func selfDeletingJob(t *testing.T, w *addonWorld) {
 	shows(t, w.look(t, w.manifest(t, "once", fmt.Sprintf(job, "two"))), "+ object batch/v1/Job//once")
 }
 
-// earlierChart installs a chart in the way that kinstall did at commit 0d469c76: the objects, the
-// hooks and a placeholder for the release are all applied as a manifest. TestAddonsOfEarlierVersion
-// in package e2e runs that version itself.
+// earlierChart tests a chart that an older kinstall (commit 0d469c76) installed. It imitates that
+// version, which applied the chart's objects, its hooks and a placeholder for the release as one
+// plain manifest. TestAddonsOfEarlierVersion in package e2e runs the real old version.
 func earlierChart(t *testing.T, w *addonWorld) {
 	record := `{"name":"earlier","namespace":"earlier","version":1,"config":{"debug":true},"chart":{"metadata":{"name":"earlier","version":"1.0.0"}},"info":{"status":"deployed","description":"Applied by kinstall: change it in the inventory"}}`
 	encode := base64.StdEncoding.EncodeToString
@@ -440,7 +441,8 @@ data: {release: `+encode([]byte(encode([]byte(record))))+"}\n"))
 func TestAddonsAdoptHelmRelease(t *testing.T) {
 	w := newAddonWorld(t)
 	template := configMap("conf", `a: b{{ if .Values.debug }}, debug: "on"{{ end }} `) + "{{ if .Values.debug }}\n" + configMap("extra", "") + "{{ end }}\n" +
-		// Like Grafana's chart, this chart has a checksum that is random only at installation.
+		// Like Grafana's chart, this chart generates a random password at installation and reuses
+		// it afterwards. An annotation holds the password's checksum.
 		`{{ define "password" }}{{ (lookup "v1" "Secret" .Release.Namespace "login").data | default (dict "password" (randAlphaNum 12 | b64enc)) | toJson }}{{ end }}
 ---
 apiVersion: v1

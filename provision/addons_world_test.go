@@ -31,9 +31,9 @@ import (
 	"github.com/kinstall/kinstall/provision/pki"
 )
 
-// addonWorld is a real API server and its etcd on the loopback interface, behind an in-process SSH
-// host. It has no controllers and no nodes, so pods never start. Package e2e tests add-ons with
-// running pods.
+// addonWorld is a test cluster for add-ons. It runs a real API server and etcd on the loopback
+// interface, and kinstall reaches them through an in-process SSH server. The cluster has no
+// controllers and no nodes, so pods never start. Package e2e tests add-ons with running pods.
 type addonWorld struct {
 	dir     string // the inventory's directory
 	address string
@@ -120,7 +120,7 @@ func (w *addonWorld) kubernetes(file string) string {
 	return filepath.Join(w.mirror.Dir, "dl.k8s.io/release/v"+components.Default().Kubernetes+"/bin/linux/amd64", file)
 }
 
-// extract copies a program out of an image.
+// extract copies one executable out of a container image archive.
 func (w *addonWorld) extract(t *testing.T, archive, program string) {
 	t.Helper()
 	image, err := tarball.ImageFromPath(archive, nil)
@@ -272,7 +272,7 @@ func (w *addonWorld) plan(t failer) (*plan.Delta, *fleet.Fleet) {
 	return d, f
 }
 
-// outputs returns a plan in every format.
+// outputs renders a plan in every output format and returns the concatenated text.
 func outputs(t failer, d *plan.Delta) string {
 	t.Helper()
 	var all bytes.Buffer
@@ -316,7 +316,7 @@ func (w *addonWorld) apply(t failer, blocks ...string) *plan.Delta {
 	return d
 }
 
-// look returns the plan for the given addon blocks.
+// look computes the plan for the given addon blocks without applying it.
 func (w *addonWorld) look(t failer, blocks ...string) *plan.Delta {
 	t.Helper()
 	w.blocks = strings.Join(blocks, "")

@@ -12,7 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Every kind has an applier. It has a remover exactly if its descriptor is Removable.
+// Every resource kind must be listed in the appliers table. It must be listed in the removers table
+// if, and only if, its descriptor has Removable set.
 func TestEveryKindHasAnApplier(t *testing.T) {
 	known := map[resource.Kind]bool{}
 	for kind, d := range resource.Kinds() {
@@ -36,8 +37,8 @@ func TestEveryKindHasAnApplier(t *testing.T) {
 	}
 }
 
-// A kind that is declared in plan/resource/NAME.go has its applier in apply_NAME.go or in
-// internal/hostapply/NAME.go.
+// The function that applies a resource type must be in a file that is named after the type's file.
+// For a type in plan/resource/NAME.go, that is apply_NAME.go or internal/hostapply/NAME.go.
 func TestApplierFilesMatchResourceFiles(t *testing.T) {
 	applier := regexp.MustCompile(`(?m)^func (?:apply|[A-Z])\w+\(.* resource\.(\w+)\) \(fact\.Record`)
 	files, _ := filepath.Glob("*.go")
@@ -62,7 +63,8 @@ func TestApplierFilesMatchResourceFiles(t *testing.T) {
 	}
 }
 
-// impostor is a resource whose ID has the kind of another type.
+// impostor is a resource whose ID claims that it is a file, although its Go type is not
+// resource.File.
 type impostor struct{}
 
 func (impostor) ID() resource.ID                              { return resource.NewID(resource.KindFile, "/x") }

@@ -55,7 +55,8 @@ func (r *localReleases) Fetch(_ context.Context, location, _ string, progress fu
 	return file, nil
 }
 
-// release adds a release with the given content and returns its digest.
+// release registers a release file with the given location and content, and returns the file's
+// digest.
 func (r *localReleases) release(t *testing.T, location string, content []byte) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), path.Base(location))
@@ -152,8 +153,8 @@ func TestArtifacts(t *testing.T) {
 		t.Errorf("record: %+v", record)
 	}
 
-	// An installed artifact is not fetched, uploaded or hashed again, because its digest is
-	// recorded.
+	// An installed artifact is not fetched, uploaded or hashed again, because the host has stored
+	// its digest.
 	f.reconnect(t, fleet.Options{})
 	fetched := len(releases.fetched)
 	h.program(t, "sha256sum", "echo \"$@\" >>\"$HOST/hashed\"\nexec /usr/bin/sha256sum \"$@\"\n")
@@ -191,7 +192,8 @@ func TestArtifacts(t *testing.T) {
 	}
 }
 
-// Uploads take the longest, so a lost connection is most likely to interrupt an upload.
+// The apply survives a connection loss during an upload. This is the most likely time for a
+// connection loss, because uploads take the longest.
 func TestConnectionLostDuringAnUpload(t *testing.T) {
 	needRoot(t)
 	releases := &localReleases{files: map[string]string{}}
@@ -265,7 +267,8 @@ func TestArtifactThatCannotBeFetched(t *testing.T) {
 
 const contentDigest = "5f70bf18a086007016e948b04aed3b82103a36bea41755b6cddfaf10ace3c6ef"
 
-// Images are imported, tagged and pinned, and their digests are recorded.
+// An image is imported, tagged and protected from garbage collection, and the host's state file
+// records its digest.
 func TestImages(t *testing.T) {
 	needRoot(t)
 	const location = "example.org/pause.tar"

@@ -53,7 +53,8 @@ func ring(names ...string) resource.Keyring {
 	return r
 }
 
-// applyWith applies the fleet's steps, each as a change.
+// applyWith applies all steps of the fleet with the given fake health checks. It also runs the
+// steps that the plan considers unchanged.
 func (f *testFleet) applyWith(t *testing.T, checks *fakeChecks) error {
 	t.Helper()
 	delta := f.survey(t)
@@ -68,8 +69,8 @@ func (f *testFleet) applyWith(t *testing.T, checks *fakeChecks) error {
 	return err
 }
 
-// The encryption configuration is readable only by root. It is recorded in the state once the API
-// server has loaded it. Its keys appear nowhere else.
+// The encryption configuration file is readable only by root. The host's state file records it once
+// the API server has loaded it. The encryption keys appear only in the configuration file.
 func TestEncryptionFileIsRead(t *testing.T) {
 	f, path := withStorageKeys(t)
 	h := f.hosts["shaolin"]
@@ -104,8 +105,9 @@ func TestEncryptionFileIsRead(t *testing.T) {
 	}
 }
 
-// A stage of a key rotation is recorded under the ID of the encryption configuration. The stage is
-// rolled back if the API server does not load it.
+// During a key rotation, the state file records each intermediate version of the encryption
+// configuration under the ID of the final configuration. If the API server does not load an
+// intermediate version, the previous file is restored.
 func TestEncryptionStageIsRolledBack(t *testing.T) {
 	f, path := withStorageKeys(t)
 	h := f.hosts["shaolin"]
@@ -115,7 +117,7 @@ func TestEncryptionStageIsRolledBack(t *testing.T) {
 	}
 	before := h.read(t, path)
 	stage := resource.EncryptionStage{EncryptionConfig: resource.EncryptionConfig{Path: encryptionFile, Keyring: ring("old", "new"), Before: ring("old"), Read: true}, Stage: "read"}
-	shown := resource.EncryptionConfig{Path: encryptionFile, Keyring: ring("new")} // makes the probe query the file
+	shown := resource.EncryptionConfig{Path: encryptionFile, Keyring: ring("new")} // this resource makes the plan read the file from the host
 
 	f.reconnect(t, fleet.Options{})
 	f.steps = nil
@@ -162,7 +164,8 @@ func TestEncryptionStageIsRolledBack(t *testing.T) {
 	}
 }
 
-// A key whose fingerprint differs from the plan's is not written.
+// The encryption configuration is not written if a local key has a different fingerprint than the
+// plan expects.
 func TestEncryptionKeyMismatch(t *testing.T) {
 	f, path := withStorageKeys(t)
 	other := ring("old")

@@ -16,15 +16,15 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// appliedFleet returns an applied fleet of two hosts, each with a file and a unit. The first host stores
-// the cluster-wide state.
+// appliedFleet returns two hosts on which a file and a unit have already been applied. The first
+// host acts as the control-plane node, so its state file also has the cluster-wide records.
 func appliedFleet(t *testing.T) *testFleet {
 	t.Helper()
 	needRoot(t)
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "huashan")
 	f.inventory.Hosts[0].Roles = []string{inventory.RoleEtcd}
 	f.inventory.SSH = f.inventory.Hosts[1].SSH
-	f.inventory.SSH.KnownHosts = "" // the recorded host key must be used
+	f.inventory.SSH.KnownHosts = "" // without known_hosts, kinstall must use the host key from the state file
 	f.reconnect(t, fleet.Options{})
 	for name, h := range f.hosts {
 		h.program(t, "systemctl", systemctl)
@@ -53,8 +53,9 @@ func (f *testFleet) leave(t *testing.T, name string) {
 	f.reconnect(t, fleet.Options{})
 }
 
-// A host that was removed from the inventory is reached at its recorded address. Its services are
-// stopped, its files are deleted, and then its record is dropped.
+// kinstall cleans up a host that was removed from the inventory, connecting to the address in the
+// control-plane node's state file. It stops the host's services and deletes its files. Only then
+// does it delete the host from that state file.
 func TestHostRemoval(t *testing.T) {
 	f := appliedFleet(t)
 	h := f.hosts["huashan"]
@@ -96,8 +97,9 @@ func TestHostRemoval(t *testing.T) {
 	}
 }
 
-// Before a host is removed, the unconfirmed changes of a crashed run are confirmed. Otherwise an
-// automatic rollback during the removal would leave files behind.
+// A crashed run may leave an automatic rollback pending on a host. kinstall cancels that rollback
+// before it removes the host. Otherwise the rollback could run during the removal and leave files
+// behind.
 func TestHostRemovalAfterACrashedRun(t *testing.T) {
 	f := appliedFleet(t)
 	h := f.hosts["huashan"]
@@ -147,7 +149,8 @@ func TestHostRemovalIsBlocked(t *testing.T) {
 			if !strings.Contains(said, c.want) || !strings.Contains(said, "-forget huashan") {
 				t.Errorf("problems: %s", said)
 			}
-			// The host is permanently gone.
+			// Declare the host permanently gone, so that kinstall forgets it without connecting to
+			// it.
 			p = p.Forget([]string{"huashan"})
 			if observed, err = f.Observe(t.Context(), p); err != nil {
 				t.Fatal(err)
@@ -178,8 +181,9 @@ func (f *testFleet) remember(t *testing.T, edit func(*fact.HostRecord)) {
 	h.file(t, fact.StatePath, string(state.Format()))
 }
 
-// In a running cluster, a new host is recorded before it is changed, so an interrupted run leaves
-// no untracked host.
+// When a host is added to a running cluster, the control-plane nodes record it before any step
+// changes it. An interrupted run therefore never leaves a changed host that kinstall does not know
+// about.
 func TestHostListIsRecordedFirst(t *testing.T) {
 	f := appliedFleet(t)
 	next := newHost(t)
@@ -208,8 +212,8 @@ func TestHostListIsRecordedFirst(t *testing.T) {
 	}
 }
 
-// fakeRuntime is a minimal ctr and docker. Running containers are files in a directory, and one of
-// them ignores SIGTERM.
+// fakeRuntime is a script that imitates ctr and docker. It represents each running container as a
+// file in a directory. One of the containers ignores SIGTERM.
 const fakeRuntime = `
 case "$0 $*" in
 *docker" ps "*"label=io.kubernetes.pod.uid"*) ls "$HOST/tasks" ;;

@@ -21,8 +21,8 @@ const etcdutl = `echo "$*" | sed "s#$HOST##g; s#/[^ ]*-etcd-snapshot.db#SNAPSHOT
 mkdir -p "$5/member/wal" && cp "$3" "$5/member/wal/data"
 `
 
-// The restored data is prepared while the member runs. The member is then stopped and its data is
-// swapped. The old data is kept.
+// A restore builds the new data directory while etcd is still running. It then stops etcd and swaps
+// the directories. The old data directory is kept.
 func TestRestore(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -71,7 +71,7 @@ func TestRestore(t *testing.T) {
 	}
 }
 
-// An unusable snapshot does not stop etcd.
+// If the snapshot can't be restored, the running etcd is not stopped.
 func TestRestoreOfBadData(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

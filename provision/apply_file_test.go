@@ -16,8 +16,8 @@ import (
 	"github.com/kinstall/kinstall/provision/internal/hostapply"
 )
 
-// A data directory changes owner recursively, after any process of another user has stopped.
-// Nothing outside it changes.
+// The owner of a service's data directory is changed recursively. If the service runs as another
+// user, it is stopped first. No file outside the directory changes its owner.
 func TestDirectoryChangesOwner(t *testing.T) {
 	needRoot(t)
 	const daemon = 1 // UID and GID of "daemon" on every Debian system
@@ -94,7 +94,7 @@ esac
 			if found := changes(f.survey(t)); len(found) > 0 {
 				t.Errorf("the second plan changes %v", found)
 			}
-			// A single root-owned subdirectory is detected.
+			// The plan detects a wrong owner even if only one subdirectory has it.
 			if err := os.Chown(data+"/member", 0, 0); err != nil {
 				t.Fatal(err)
 			}

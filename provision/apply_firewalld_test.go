@@ -11,7 +11,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// firewalld is observed and configured, and is restored when the host is removed.
+// kinstall reads and changes firewalld's configuration, and undoes its changes when the host is
+// removed.
 func TestFirewalldZone(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "emei")

@@ -14,7 +14,8 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// The timeout cancels the last attempt, so the error reports the cause from the previous attempt.
+// When a wait times out, its last attempt fails only because it is canceled. The error must
+// therefore report why the previous attempt failed.
 func TestWaitingInVainKeepsTheCause(t *testing.T) {
 	checks := clusterChecks{Executor: newFleet(t, fleet.Options{}, "shaolin").executor()}
 	ctx, end := context.WithCancelCause(t.Context())
@@ -43,7 +44,7 @@ func TestWaitEndsWithProhibitedForwarding(t *testing.T) {
 	err := clusterChecks{Executor: &Executor{Fleet: f}}.until(t.Context(), func(string) {}, func(ctx context.Context) error {
 		tries++
 		_, err := f.DialFrom("emei")(ctx, "tcp", "127.0.0.1:2379")
-		return errors.New("0 of 1 members healthy: " + err.Error()) // the wait ends even if the cause is not wrapped
+		return errors.New("0 of 1 members healthy: " + err.Error()) // the wait must end even though this error does not wrap the SSH error
 	})
 	if tries != 1 || err == nil || !strings.Contains(ssh.Hint(err), "AllowTcpForwarding") {
 		t.Errorf("%d tries: %v; hint %q", tries, err, ssh.Hint(err))

@@ -31,7 +31,8 @@ func TestSysctl(t *testing.T) {
 	}
 }
 
-// A limit that was raised after it was observed is not lowered.
+// A sysctl with AtLeast is only a minimum. If another program has set a higher value since the
+// plan, apply keeps that value.
 func TestSysctlAtLeast(t *testing.T) {
 	needRoot(t)
 	for found, want := range map[string]string{"128\n": "8192\n", "8192\n": "8192\n", "16384\n": "16384\n"} {

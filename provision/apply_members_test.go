@@ -14,7 +14,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// A removed member's data is moved aside after etcd has stopped, and replaces an earlier copy.
+// When an etcd member is removed, etcd is stopped and its data directory is renamed to keep it as a
+// backup. That backup replaces an older backup.
 func TestEtcdDataIsMovedAside(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// Before an object is applied, it is compared with the version that the plan observed. If the
-// change is deferred until apply, there is no such version.
+// task.seen returns the version of a Kubernetes object that the plan saw, so that apply can detect
+// later changes. If the plan deferred the comparison until apply, seen returns nil.
 func TestObservedObject(t *testing.T) {
 	o := resource.Object{APIVersion: "v1", Kind: "Service", Namespace: "kube-system", Name: "kube-dns"}
 	facts := fact.NewSet(fact.Host{})

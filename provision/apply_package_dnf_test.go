@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// rocky makes a host use a fake dnf, which logs the packages to install and fails for the package
-// "gone".
+// rocky makes a host look like Rocky Linux. Its fake dnf logs the packages to install, and fails
+// for the package "gone".
 func (f *testFleet) rocky(t *testing.T, delta *plan.Delta, name, version string) {
 	t.Helper()
 	f.hosts[name].program(t, "dnf", `names=$*
@@ -54,9 +54,9 @@ func TestPackagesOfRHEL(t *testing.T) {
 	}
 }
 
-// RHEL's keepalived package installs a harmless configuration file after the plan was made. That
-// file does not invalidate the plan. A secret that a package generates does not invalidate the plan
-// either.
+// A package may create a file that kinstall also manages: on RHEL, the keepalived package installs
+// a default configuration file. The plan did not see that file, but apply must overwrite it and not
+// fail as stale. The same applies to a secret that a package generates.
 func TestPackageInstallsAManagedFile(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]

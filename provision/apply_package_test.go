@@ -41,8 +41,8 @@ func TestPackagesAreInstalledTogether(t *testing.T) {
 	}
 }
 
-// On Ubuntu, needrestart would restart every service that uses an updated library, on all hosts at
-// once.
+// Installing a package must not trigger Ubuntu's needrestart, which would restart every service
+// that uses an updated library, on all hosts at once.
 func TestPackagesRestartNoOtherServices(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -75,7 +75,7 @@ func TestPackageThatIsMissing(t *testing.T) {
 	}
 }
 
-// The step waits for another program's lock and reports the holder.
+// If another program holds apt's lock, the step waits and reports which program holds the lock.
 func TestPackageManagerIsBusy(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "huashan")
 	h := f.hosts["huashan"]
@@ -92,8 +92,9 @@ func TestPackageManagerIsBusy(t *testing.T) {
 	}
 }
 
-// Packages start only the services that kinstall does not configure. kinstall's policy-rc.d is
-// removed afterwards, and a user's own policy-rc.d is kept.
+// Installing a package must not start a service that kinstall configures later; other services may
+// start. kinstall prevents the start with a temporary policy-rc.d file and removes that file
+// afterwards. A user's own policy-rc.d is kept.
 func TestPackagesDoNotStartServices(t *testing.T) {
 	for _, own := range []bool{false, true} {
 		t.Run(fmt.Sprintf("own policy %v", own), func(t *testing.T) {

@@ -46,9 +46,9 @@ func (h *testHost) contents(t *testing.T) map[string]string {
 	return found
 }
 
-// customizedFleet returns a control-plane node and a worker that were customized before the
-// installation. The customizations are a file that kinstall replaces, a disk for etcd and a kernel
-// parameter.
+// customizedFleet returns a control-plane node and a worker with kinstall applied, and the files
+// that each host had before. Before the installation, the hosts get customizations that a reset
+// must restore: a file that kinstall replaces, a disk for etcd and a kernel parameter.
 func customizedFleet(t *testing.T) (f *testFleet, before map[string]map[string]string) {
 	t.Helper()
 	needRoot(t)
@@ -162,8 +162,8 @@ func TestResetKilled(t *testing.T) {
 	}
 }
 
-// One host is reset while it is still listed in the inventory. The other host deletes its record of
-// the reset host.
+// A single host can be reset while it is still listed in the inventory. The control-plane node then
+// deletes the reset host from its state file.
 func TestResetHost(t *testing.T) {
 	f, before := customizedFleet(t)
 	block := f.inventory.Hosts[1]
@@ -197,9 +197,9 @@ func TestResetHost(t *testing.T) {
 	}
 }
 
-// Originals are the copies that a reset restores. kinstall's own files are never saved as
-// originals. This is true even if an installation was killed before it wrote any state, and the
-// inventory then changed.
+// A reset restores the files that were saved before the first installation, so a later apply must
+// never save kinstall's own files in their place. This holds even if the installation was killed
+// before it wrote a state file, and the inventory then changed.
 func TestOriginalsAreSavedOnce(t *testing.T) {
 	f, before := customizedFleet(t)
 	h := f.hosts["huashan"]
@@ -219,8 +219,8 @@ func TestOriginalsAreSavedOnce(t *testing.T) {
 	}
 }
 
-// Original settings other than files and directories are saved and restored with the host's own
-// tools.
+// A reset also restores things other than files and directories, such as packages and units.
+// kinstall saves and restores them with the host's own tools.
 func TestOriginalsOfEachKind(t *testing.T) {
 	f := newFleet(t, fleet.Options{Standalone: true}, "huashan")
 	h := f.hosts["huashan"]
@@ -298,7 +298,8 @@ systemctl start -- docker.service
 	}
 }
 
-// With dnf, the dependencies of kinstall's packages are removed too, and existing packages stay.
+// On a host with dnf, a reset removes the packages that kinstall installed and their dependencies.
+// Packages that were installed before are kept.
 func TestOriginalsOfRHEL(t *testing.T) {
 	f := newFleet(t, fleet.Options{Standalone: true}, "huashan")
 	h := f.hosts["huashan"]

@@ -14,8 +14,9 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// A kubelet's certificate and key, new or existing, are stored at the target of the symlink that
-// the kubelet reads. Removing the resource deletes all of its files.
+// With certificate rotation, the kubelet reads its certificate and key through a symlink. kinstall
+// stores a new or an existing certificate and key at the symlink's target. Removing the resource
+// deletes all of its files.
 func TestRotatedCertificateEndToEnd(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -64,7 +65,7 @@ func TestRotatedCertificateEndToEnd(t *testing.T) {
 	f.mustApply(t, f.survey(t))
 	planned := h.read(t, h.path("/var/lib/kubelet/pki/kubelet-client.crt"))
 
-	// The node keeps its current certificate.
+	// Turn rotation on. The node must keep its current certificate.
 	rotated := again(true)
 	delta := f.survey(t)
 	f.mustApply(t, delta)
@@ -79,8 +80,8 @@ func TestRotatedCertificateEndToEnd(t *testing.T) {
 		t.Errorf("the second plan changes %v", found)
 	}
 
-	// When the kubelet renews the certificate, the plan has no change. An invalid certificate is
-	// replaced.
+	// A certificate that the kubelet has renewed by itself causes no change in the plan. An invalid
+	// certificate is replaced.
 	other := h.path("/var/lib/kubelet/pki/kubelet-client-2026-06-01-12-00-00.pem")
 	if err := os.WriteFile(other, []byte(whole("before")), 0o600); err != nil {
 		t.Fatal(err)
@@ -108,7 +109,8 @@ func TestRotatedCertificateEndToEnd(t *testing.T) {
 		t.Error("the certificate was not reissued")
 	}
 
-	// The original state of the services is saved once.
+	// systemctl is called once to save the original state of the services, and otherwise only to
+	// restart the kubelet.
 	if told := h.read(t, h.path("/systemctl")); told != "show --property=ActiveState,UnitFileState -- containerd.service\nis-active --quiet -- kubelet.service\nrestart -- kubelet.service\n" {
 		t.Errorf("systemctl was told %q", told)
 	}
@@ -122,7 +124,8 @@ func TestRotatedCertificateEndToEnd(t *testing.T) {
 	}
 }
 
-// A certificate that has changed since the plan is not taken over.
+// When rotation is turned on, kinstall reuses the node's existing certificate. If that certificate
+// has changed since the plan, the step fails as stale.
 func TestRotatedCertificateIsStale(t *testing.T) {
 	needRoot(t)
 	m, h := machineOf(t)
@@ -137,9 +140,9 @@ func TestRotatedCertificateIsStale(t *testing.T) {
 	}
 }
 
-// If kinstall issued a kubelet's certificate, the kubelet keeps that certificate until its rolling
-// update, and then requests a serving certificate. If the certificate is unusable, kinstall makes
-// the kubelet request a new certificate.
+// This test switches a kubelet from a serving certificate that kinstall issued to one that the
+// kubelet requests itself. The kubelet keeps the old certificate until its rolling update. If the
+// certificate is unusable, kinstall makes the kubelet request a new one.
 func TestRequestedCertificate(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

@@ -18,8 +18,9 @@ import (
 	"github.com/kinstall/kinstall/provision/internal/service"
 )
 
-// The new manifest is moved out of the manifest directory and back only after the old pod is gone.
-// At the end, the manifest is in place.
+// To make the kubelet start a new static pod at once, kinstall moves the new manifest out of the
+// manifest directory and back. It must do so only after the old pod is gone, and the manifest must
+// be in place at the end.
 func TestReplacePod(t *testing.T) {
 	const uid = "pod38f99970bfda0ef97e052486fdade2d6"
 	for _, c := range []struct {
@@ -98,7 +99,8 @@ exec /bin/mv "$@"
 	}
 }
 
-// If the host loses power while the manifest is moved aside, the next run removes that file.
+// The manifest briefly has a temporary name while its pod is replaced. If the host loses power at
+// that moment, the next run removes the temporary file.
 func TestReplacePodLosesPower(t *testing.T) {
 	dir := t.TempDir()
 	pod := resource.StaticPod{Name: "kube-apiserver", Path: filepath.Join(dir, "kube-apiserver.yaml")}
@@ -126,7 +128,8 @@ func TestReplacePodLosesPower(t *testing.T) {
 	}
 }
 
-// Only the observed process is stopped and waited for.
+// Restarting a static pod stops only the process that the plan saw, and waits for that process to
+// exit.
 func TestRestartPod(t *testing.T) {
 	program := exec.CommandContext(t.Context(), "sleep", "600")
 	if err := program.Start(); err != nil {

@@ -20,8 +20,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// A unit is restarted if its inputs changed since its last start, even if the run that wrote them
-// crashed.
+// A unit is restarted if its files have changed since its last start, even if the run that wrote
+// the files crashed before the restart.
 func TestRestartSurvivesACrash(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -51,7 +51,7 @@ func TestRestartSurvivesACrash(t *testing.T) {
 	if diff := cmp.Diff(map[plan.StepID]resource.Action{unit: resource.Restart}, changes(delta)); diff != "" {
 		t.Fatalf("(-want +got):\n%s", diff)
 	}
-	// A failed restart stays pending.
+	// If the restart fails, the next plan must contain the restart again.
 	h.file(t, "/broken", "")
 	_, err := f.executor().Apply(t.Context(), delta)
 	var exit *ssh.ExitError
@@ -90,8 +90,9 @@ func TestRestartSurvivesACrash(t *testing.T) {
 	}
 }
 
-// A restart must not repeat after a crash, so it is recorded before any later step starts, and only
-// once.
+// A restart is written to the host's state file before any later step starts, so that the next
+// apply does not repeat the restart after a crash. The state file is written only once for the
+// restart.
 func TestStateIsWrittenRightAfterARestart(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -138,7 +139,7 @@ func TestUnitReload(t *testing.T) {
 	}
 }
 
-// Steps that change the system run exactly these commands.
+// Each resource that changes a system setting must run exactly the commands listed here.
 func TestSystemCommands(t *testing.T) {
 	needRoot(t)
 	orphan := func(id string) resource.Resource { return resource.Orphan{Was: resource.ID(id)} }
@@ -237,7 +238,8 @@ esac
 	}
 }
 
-// systemd is always reloaded, except for a new unit that it has already loaded.
+// Starting a unit always runs daemon-reload first. The only exception is a new unit whose files
+// systemd has already loaded.
 func TestUnitFilesAreReloaded(t *testing.T) {
 	const known = "LoadState=loaded\\nUnitFileState=enabled\\nNeedDaemonReload=no\\n"
 	for _, c := range []struct {

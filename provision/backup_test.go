@@ -13,7 +13,8 @@ import (
 	"github.com/kinstall/kinstall/templates"
 )
 
-// backedUp is an etcd member with scripted fakes for etcd's tools.
+// backedUp is a simulated etcd host for testing the backup script. Shell scripts replace etcd's
+// tools.
 type backedUp struct {
 	t   *testing.T
 	dir string
@@ -54,7 +55,7 @@ func (h backedUp) file(name, text string) {
 	}
 }
 
-// leads sets the leader and the database size in KiB.
+// leads sets the ID of the leader and the database size, in KiB, that the fake etcdctl reports.
 func (h backedUp) leads(leader string, size int) {
 	h.program("etcdctl", fmt.Sprintf(`#!/bin/sh
 if [ "$1" = endpoint ]; then
@@ -238,7 +239,7 @@ func TestBackupBeforeAChange(t *testing.T) {
 	h := newBackedUp(t, "")
 	h.take(41)
 	h.take(42)
-	h.leads("8", 100) // a backup before a change does not need the leader
+	h.leads("8", 100) // another member is the leader, but a backup before a change must be taken anyway
 	for revision := 43; revision <= 48; revision++ {
 		h.take(revision, "members")
 	}

@@ -18,8 +18,9 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// joinedStep matches once for each step in a batch script. joinedMark matches once per batch
-// script, and captures the script's marker string.
+// These patterns match parts of the script that runs a batch of steps. joinedStep matches the shell
+// function of each step. joinedMark captures the marker string with which the script reports each
+// step's result.
 var (
 	joinedStep = regexp.MustCompile(`(?m)^step\d+\(\) \{$`)
 	joinedMark = regexp.MustCompile(`echo "(kinstall_\w+) \$1"`)
@@ -27,8 +28,8 @@ var (
 
 const awkward = "it's $HOME `x` \\c \\0101 %s \x81\x88\xff1 …\\\n"
 
-// Files that are ready together share a script. A failing file reports its own error and does not
-// block the others.
+// Files that are ready at the same time are written by one script. If one file fails, its step
+// reports the error and the other files are still written.
 func TestBatchedStepsShareScripts(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -60,7 +61,7 @@ func TestBatchedStepsShareScripts(t *testing.T) {
 	}
 }
 
-// A step fails if the host does not report its result.
+// A step in a batch fails if the batch's script prints no result for that step.
 func TestBatchedStepsWithoutAResult(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	joined := 0
@@ -77,7 +78,8 @@ func TestBatchedStepsWithoutAResult(t *testing.T) {
 	}
 }
 
-// When a script is killed, its remaining steps fail and report how it ended.
+// If the script of a batch is killed, the steps that it has not finished fail. Their errors say how
+// the script ended.
 func TestBatchedStepsThatAreKilled(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	killed := 0
@@ -161,7 +163,7 @@ func TestProgramHangsInABatch(t *testing.T) {
 	}
 }
 
-// A file that is too large does not block the other files of its upload.
+// If one file is too large to upload, the other files in the same batch are still uploaded.
 func TestUploadFailsInABatch(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

@@ -62,7 +62,7 @@ func TestManyWorkersJoin(t *testing.T) {
 			CommonName: "system:node:" + name, Organization: []string{"system:nodes"}, Client: true, Validity: 12 * time.Hour, RenewBefore: time.Hour,
 		}
 		if name < "worker-050" {
-			taken.Issuer = nil // planned before the CA existed
+			taken.Issuer = nil // on a first installation, the CA does not exist at plan time
 		}
 		wanted := taken
 		wanted.Path, wanted.KeyPath = h.path("/kubelet-client-current.pem"), h.path("/kubelet-client-current.pem")
@@ -88,7 +88,8 @@ func TestManyWorkersJoin(t *testing.T) {
 	made := &countedTokens{}
 	executor := f.executor()
 	executor.tokens = made
-	// Simulate the kubelets, and check their tokens before they are removed.
+	// Simulate the kubelets. Each one checks its bootstrap token before kinstall removes the token
+	// from the host.
 	stop := make(chan struct{})
 	var kubelets sync.WaitGroup
 	for _, name := range names {

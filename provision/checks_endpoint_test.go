@@ -25,8 +25,8 @@ func (a trustingAuthorities) ClientTLS(string, string, []string, time.Duration) 
 	return &tls.Config{RootCAs: a.roots, MinVersion: tls.VersionTLS12}, nil
 }
 
-// A load balancer is probed at its old port until its rolling update, and at the configured port
-// afterwards.
+// When the load balancer's port changes, each load balancer listens on the old port until its
+// rolling update. The health check therefore accepts an answer on the old port too.
 func TestEndpointAtTheOldPort(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()

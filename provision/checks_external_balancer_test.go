@@ -16,7 +16,7 @@ func TestReachAll(t *testing.T) {
 	refused := errors.New("connection refused")
 	for _, c := range []struct {
 		name    string
-		answers []string // in order; "" for a failed connection
+		answers []string // the API server that answers each connection, in order; "" for a failed connection
 		missing []string
 		asked   int
 		failed  int
@@ -70,7 +70,8 @@ func TestReachAllInterrupted(t *testing.T) {
 	}
 }
 
-// A server that never answers delays the probes, and is named after the timeout.
+// If an API server behind the load balancer never answers, the check times out and its error names
+// that server.
 func TestReachAllWithASilentServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), tryTimeout)

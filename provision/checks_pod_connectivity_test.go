@@ -25,7 +25,8 @@ case "$*" in
 esac
 `
 
-// podNetwork is a fleet whose hosts have a bridge each.
+// podNetwork returns a fleet in which each host has a pod bridge, and the health checks for that
+// fleet.
 func podNetwork(t *testing.T, names ...string) (*testFleet, clusterChecks) {
 	f := newFleet(t, fleet.Options{}, names...)
 	p := f.plan()
@@ -54,8 +55,8 @@ func TestReachable(t *testing.T) {
 	wait := func(kind resource.CheckKind, host string) error {
 		return gates.gate(t.Context(), resource.Gate{Check: resource.Check{Kind: kind, Host: host}}, silent)
 	}
-	// emei and huashan reach each other. wudang accepts only small packets, and huashan can't reach
-	// it.
+	// Before the change, emei and huashan have full connectivity. Between emei and wudang only
+	// small packets pass. huashan and wudang can't reach each other.
 	f.hosts["emei"].reaches(t, "10.244.1.1 full\n10.244.2.1 small\n")
 	f.hosts["huashan"].reaches(t, "10.244.0.1 full\n")
 	f.hosts["wudang"].reaches(t, "10.244.0.1 small\n")
@@ -98,7 +99,8 @@ func TestReachable(t *testing.T) {
 	}
 }
 
-// Routes that another pod network installed are ignored.
+// The wait for the new routing daemon's routes does not count routes that another pod network
+// installed.
 func TestRoutesLearned(t *testing.T) {
 	f, gates := podNetwork(t, "emei", "huashan")
 	gates.delta.Plan.Inventory.Network = inventory.Network{Kind: inventory.NetworkBird}

@@ -20,9 +20,9 @@ const (
 	// instances to be healthy. An instance that is still unhealthy after this time needs manual
 	// repair.
 	beforeTimeout = time.Minute
-	// minUptime is how long a process must run before it counts as healthy. It is long enough to
-	// detect a daemon that rejects its configuration: such a daemon exits within two seconds of
-	// each start.
+	// minUptime is how long a process must run before it counts as healthy. A daemon that rejects
+	// its configuration exits within two seconds, and systemd restarts it two seconds later. Such a
+	// daemon is often running, but never for as long as minUptime.
 	minUptime = 3 * time.Second
 )
 

@@ -16,6 +16,7 @@ import (
 )
 
 // After a version change, a kubelet may restart static pods shortly after its node becomes Ready.
+// The health check must not pass while such a restart is still possible.
 func TestStaticPodsAreAdopted(t *testing.T) {
 	begun := time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)
 	kubelet := processStatus{identity: "1", since: begun, age: 2 * time.Second}
@@ -81,7 +82,7 @@ func TestAPIServersMayServeEitherChain(t *testing.T) {
 	}
 }
 
-// A read-only caller gets the result of each check at once, without a lock.
+// Executor.Look returns the result of each health check without retrying, and needs no lock.
 func TestLook(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()

@@ -113,8 +113,9 @@ func TestConfigurationThatCannotBeTested(t *testing.T) {
 	}
 }
 
-// If a member's only file is rejected, there is nothing to roll back. The member is not restarted,
-// and the rest of its group is not changed.
+// If the configuration test rejects a service's only changed file, the file is not written, so
+// there is nothing to roll back. The service is not restarted, and the rolling update does not
+// continue on other hosts.
 func TestRollingUpdateStopsAtARejectedFile(t *testing.T) {
 	needRoot(t)
 	hosts := []string{"shaolin", "wudang"}

@@ -16,8 +16,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// Crashes of the previous pod don't count for its replacement. After a rollback, the bad pod is
-// still visible until the kubelet picks up the good manifest.
+// Crashes of the previous pod must not count as crashes of its replacement. After a rollback, the
+// failed pod is still visible until the kubelet notices the restored manifest.
 func TestCrashesOfThePreviousPod(t *testing.T) {
 	p := resource.Process{Host: "shaolin", Pod: "kube-apiserver"}
 	bad := processStatus{pod: "b", crashes: 7, trouble: "does not run: restarted 7 times"}
@@ -36,8 +36,8 @@ func TestCrashesOfThePreviousPod(t *testing.T) {
 	}
 }
 
-// A restarted container that stays down is in the kubelet's back-off. Its crash count is therefore
-// its restart count plus one.
+// If a container that was already restarted stays down, it has crashed again and the kubelet is
+// delaying its next restart. Its crash count must then be its restart count plus one.
 func TestBackOffCounts(t *testing.T) {
 	p, unit := resource.Process{Host: "shaolin", Pod: "kube-apiserver"}, resource.Process{Host: "shaolin", Unit: "etcd.service"}
 	begin := time.Now()
@@ -70,8 +70,8 @@ func TestBackOffCounts(t *testing.T) {
 	}
 }
 
-// A member that is checked without being changed fails only on a new crash. Earlier crashes are
-// ignored.
+// If a process is only checked and not changed, its health check fails only on a new crash. Earlier
+// crashes are ignored.
 func TestCrashesBeforeVerification(t *testing.T) {
 	p := resource.Process{Host: "emei", Pod: "kube-scheduler"}
 	runs := func(crashes int) map[resource.Process]processStatus {
@@ -87,7 +87,7 @@ func TestCrashesBeforeVerification(t *testing.T) {
 	}{
 		{"it runs on", runs(2), runs(2), false},
 		{"it crashed once more", runs(2), runs(3), true},
-		{"it waits to be started again", waits(3), waits(3 + 1), false}, // the back-off adds one crash
+		{"it waits to be started again", waits(3), waits(3 + 1), false}, // the extra crash is the one that backOff adds, and not a new crash
 		{"it was started again, and crashed", waits(3), waits(4 + 1), true},
 		{"it never crashed", map[resource.Process]processStatus{p: {pod: "a", identity: "a 1"}}, runs(1), false},
 	} {

@@ -9,7 +9,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// The number of concurrent steps is limited per host, and in total by -parallelism.
+// At most stepsPerHost steps run concurrently on one host, and at most -parallelism steps run on
+// all hosts together.
 func TestSlots(t *testing.T) {
 	for _, c := range []struct{ parallelism, onOne, onThree int }{{1, 1, 1}, {7, stepsPerHost, 7}, {100, stepsPerHost, 3 * stepsPerHost}} {
 		f := newFleet(t, fleet.Options{Parallelism: c.parallelism}, "shaolin", "wudang", "emei")

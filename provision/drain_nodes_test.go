@@ -44,8 +44,8 @@ func (n *fakeNodes) remove(_ context.Context, node string) error {
 	return nil
 }
 
-// fleetToDrain returns a fleet with one member per host, and a delta that drains and changes each of
-// them.
+// fleetToDrain returns a fleet with one service on each host, and a delta that drains each node and
+// updates its service.
 func fleetToDrain(t *testing.T, hosts ...string) (*testFleet, *fakeHosts, *plan.Delta) {
 	t.Helper()
 	f := newFleet(t, fleet.Options{}, hosts...)
@@ -61,8 +61,8 @@ func fleetToDrain(t *testing.T, hosts ...string) (*testFleet, *fakeHosts, *plan.
 	return f, s, delta
 }
 
-// A node is drained before its member is changed. It is uncordoned when the member is healthy, or
-// if the member was left unchanged.
+// A rolling update drains a node before it changes the node's service. It uncordons the node when
+// the service is healthy, or if the service was not changed after all.
 func TestRollingUpdateDrainsTheNode(t *testing.T) {
 	broken, forbidden := errors.New("no answer"), errors.New("the disruption budget web needs 2 healthy pods")
 	for _, c := range []struct {
@@ -178,7 +178,8 @@ func TestDrainIsAborted(t *testing.T) {
 	}
 }
 
-// A drained node is uncordoned if its update is skipped because another member failed.
+// A drained node is uncordoned if its update is skipped because the rolling update failed on
+// another node.
 func TestSkippedNodeIsUncordoned(t *testing.T) {
 	f, s, delta := fleetToDrain(t, "huashan", "hengshan", "songshan")
 	f.inventory.Rollout.Workers = inventory.Batch{Hosts: 2}

@@ -20,7 +20,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// named returns an unbatched resource for tests that only check when a step runs.
+// named returns a dummy resource with the given name, for tests that only check when a step runs.
+// Steps for this resource are never batched.
 func named(name string) resource.PodMTU { return resource.PodMTU{Bridge: "/test/" + name} }
 
 // fakeHosts are hosts whose scripts are simulated by the test.
@@ -109,7 +110,7 @@ func (s *fakeHosts) begun() []string {
 func TestApplyKeepsTheOrderOfEdges(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
-	// Add the steps in reverse, so that only the edges can produce the right order.
+	// Add the steps in reverse order, so that only their dependencies can produce the right order.
 	d := plan.NewStepID("shaolin", named("d").ID())
 	c := plan.NewStepID("wudang", named("c").ID())
 	b := plan.NewStepID("shaolin", named("b").ID())
@@ -305,8 +306,8 @@ func TestApplyRefuses(t *testing.T) {
 	}
 }
 
-// The state file is written once for many steps, and additionally for records that must survive a
-// crash.
+// Apply writes the state file once at the end, and not after each step. It makes additional writes
+// only for records that must survive a crash.
 func TestApplyWritesStateOnce(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -333,7 +334,8 @@ func TestApplyWritesStateOnce(t *testing.T) {
 	}
 }
 
-// A delta without changes still adopts the resources that are already as desired.
+// Even if the delta has no changes, Apply records the resources that are already in the desired
+// state as managed.
 func TestApplyWithoutChanges(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -373,7 +375,7 @@ func TestApplyWithoutChanges(t *testing.T) {
 	}
 }
 
-// Apply adopts unchanged resources alongside its changes.
+// An apply that makes changes also records the unchanged resources as managed.
 func TestApplyAdopts(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -386,7 +388,8 @@ func TestApplyAdopts(t *testing.T) {
 	}
 }
 
-// If the inventory has no etcd member, keys can't be deleted, so only their records are dropped.
+// Keys in etcd can't be deleted if the inventory has no etcd member left. Apply then only removes
+// the keys from the host's state file.
 func TestEtcdKeyRecordsAreDroppedWithoutMembers(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

@@ -12,13 +12,13 @@ import (
 	"syscall"
 )
 
-// traced lists the commands before which a script can be paused. Shell functions with these names
-// wrap them.
+// traced lists the commands before which the test can pause a script to inject a fault. The test
+// wraps each of these commands in a shell function of the same name.
 var traced = []string{"base64", "cat", "chmod", "chown", "cp", "install", "ln", "mkdir", "mktemp", "mv", "openssl", "rm", "sha256sum", "sync", "timeout"}
 
-// failpoints injects a fault between two commands of a script that changes a host. Each such
-// position is a boundary, and the boundaries of one host are numbered in order. At the chosen
-// boundary, the script pauses while the fault is injected.
+// failpoints injects a fault into a script that changes a host. A position between two commands of
+// a script is called a boundary, and the boundaries on one host are numbered in the order in which
+// they are reached. At the chosen boundary, the script pauses while the fault is injected.
 type failpoints struct {
 	on    *testHost
 	at    int // number of the boundary, from 1; 0 for none
@@ -30,7 +30,7 @@ type failpoints struct {
 	passed   int
 	commands []string // the command after each boundary
 	scripts  map[*exec.Cmd]*script
-	overlaps int // scripts that started while scripts of another lock holder ran
+	overlaps int // number of scripts that started while a script of another apply was still running
 }
 
 // script is a script that is running on a host.
@@ -41,7 +41,7 @@ type script struct {
 	begun bool   // the script has passed the lock check
 }
 
-// where describes a boundary that was passed.
+// where describes boundary number n for a failure message.
 func (f *failpoints) where(n int) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -58,8 +58,8 @@ func (f *failpoints) count() int {
 	return f.passed
 }
 
-// watch adds boundaries to a script that changes the host. It returns the new script and a function
-// to call when the command has ended.
+// watch rewrites a script that changes the host, so that the script pauses before each command in
+// the list "traced". It returns the new script and a function to call when the script has ended.
 func (f *failpoints) watch(h *testHost, cmd *exec.Cmd, text string) (string, func()) {
 	const fence = "trap - HUP INT TERM\n" // this line ends the lock check
 	before, behind, changes := strings.Cut(text, fence)
@@ -95,7 +95,7 @@ func (f *failpoints) watch(h *testHost, cmd *exec.Cmd, text string) (string, fun
 	b.WriteString("boundary() { echo \"$*\" >&3; IFS= read -r go_on <&4 || exit 1; }\n")
 	for _, name := range traced {
 		run := "command " + name + ` "$@"`
-		if name == "sync" { // the disks are in memory
+		if name == "sync" { // skip sync: the test's disks are in memory
 			run = ":"
 		}
 		b.WriteString(name + "() { boundary " + name + ` "$@"; ` + run + "; }\n")
@@ -155,7 +155,8 @@ func (f *failpoints) started(cmd *exec.Cmd) {
 	f.scripts[cmd].pid = cmd.Process.Pid
 }
 
-// pass is called when a script reaches a boundary.
+// pass is called when a script reaches a boundary between two commands. If it is the chosen
+// boundary, pass injects the fault.
 func (f *failpoints) pass(h *testHost, command string) {
 	if h.node != "" {
 		h.kubelet()

@@ -20,20 +20,22 @@ import (
 	"github.com/kinstall/kinstall/provision/internal/rollback"
 )
 
-// The members of each simulated host: a unit and a static pod.
+// Each simulated host runs two services, which these tests call members: a systemd unit and a
+// static pod.
 const (
 	memberUnit  = "member.service"
 	faultPod    = "kube-apiserver"
 	podManifest = plan.ManifestDirectory + "/" + faultPod + ".yaml"
 )
 
-// memberFiles lists each member's input files. The member exists only if the first file does.
+// memberFiles lists the files that each simulated service reads. A service counts as installed only
+// if its first file exists.
 var memberFiles = map[string][]string{
 	memberUnit: {"/etc/member.env", "/usr/bin/member", "/etc/tls.crt"},
 	faultPod:   {podManifest, "/etc/tls.crt"},
 }
 
-// onDisk returns the current content of a member's input files.
+// onDisk returns the concatenated content of the files that a simulated service reads.
 func (h *testHost) onDisk(member string) []byte {
 	var all []byte
 	for i, file := range memberFiles[member] {
@@ -46,8 +48,9 @@ func (h *testHost) onDisk(member string) []byte {
 	return all
 }
 
-// seen returns the path of the file that records a member's last healthy inputs. The file is stored
-// outside the host, because the host's disk may be full or lose power.
+// seen returns the path of the file in which the test stores a service's files as they were at its
+// last successful health check. The path is outside the simulated host, because the host's disk may
+// be full or lose power.
 func (h *testHost) seen(member string) string { return h.dir + "." + member }
 
 func (h *testHost) noteSeen(member string) error {
@@ -58,14 +61,15 @@ func (h *testHost) noteSeen(member string) error {
 	return os.Rename(file+".new", file)
 }
 
-// away reports whether a member is being changed: its current inputs have not passed a health check
-// yet.
+// away reports whether a service is in the middle of an update: its current files have not passed a
+// health check yet.
 func (h *testHost) away(member string) bool {
 	seen, _ := os.ReadFile(h.seen(member))
 	return !bytes.Equal(seen, h.onDisk(member))
 }
 
-// podPaths redirects scripts to the simulated kubelet's pod files.
+// podPaths returns a replacer that rewrites the paths of pod logs, processes and cgroups in a
+// script to those of the simulated kubelet.
 func (h *testHost) podPaths() *strings.Replacer {
 	return strings.NewReplacer(
 		"pod_logs=/var/log/pods", "pod_logs="+h.path("/run/kubelet/logs"), "/var/log/pods/*", h.path("/run/kubelet/logs/*"),
@@ -114,7 +118,7 @@ func (h *testHost) kubelet() {
 		}
 		_ = os.WriteFile(logs+"/"+name+"/0.log", []byte("it runs\n"), 0o600)
 		_ = os.WriteFile(process+"/cgroup", []byte("0::/kubepods/pod"+uid+"/container\n"), 0o600)
-		// Field 22 is the start time.
+		// In /proc/PID/stat, field 22 is the start time of the process.
 		_ = os.WriteFile(process+"/stat", []byte(filepath.Base(process)+" ("+name+") S"+strings.Repeat(" 0", 18)+" 100\n"), 0o600)
 	}
 }
@@ -122,7 +126,8 @@ func (h *testHost) kubelet() {
 // diskSize is the size of a host's disk, in bytes.
 const diskSize = 8 << 20
 
-// ownDisk gives a host its own disk and in-memory file system, with its current files.
+// ownDisk moves a host's files to separate file systems, one for its disk and one for /run, so that
+// faults can affect this host's disk alone.
 func (h *testHost) ownDisk(t *testing.T) {
 	t.Helper()
 	before := t.TempDir()
@@ -190,7 +195,7 @@ func (h *testHost) tree(t *testing.T) map[string]string {
 		if name == "/journal" || name == "/timers" {
 			return nil
 		}
-		if strings.HasPrefix(name, faultEtcdData+"/member.before-") { // see keepsData
+		if strings.HasPrefix(name, faultEtcdData+"/member.before-") { // skip the etcd data from before a restore, which keepsData checks
 			return filepath.SkipDir
 		}
 		info, err := entry.Info()
@@ -210,7 +215,7 @@ func (h *testHost) tree(t *testing.T) map[string]string {
 			if err != nil {
 				return err
 			}
-			if name == podManifest { // the last line is the digest of a certificate
+			if name == podManifest { // drop the manifest's last line: it is the digest of a certificate, which differs between runs
 				content, _, _ = bytes.Cut(content, []byte("\n"))
 			}
 			text += " " + string(content)

@@ -55,7 +55,7 @@ var injectedFaults = []injectedFault{
 	}},
 	{name: "disk read-only", inject: func(t *testing.T, w *faultWorld, h *testHost) {
 		err := unix.Mount("", h.dir, "", unix.MS_REMOUNT|unix.MS_RDONLY, "")
-		if errors.Is(err, unix.EBUSY) { // a file is being written
+		if errors.Is(err, unix.EBUSY) { // the fault can't be injected while a file is open for writing; try again at the next command
 			w.points.postpone()
 		} else if err != nil {
 			t.Error(err)

@@ -20,15 +20,15 @@ import (
 // version names one desired state of an inventory.
 type version string
 
-// The versions that code outside the versions map refers to.
+// These versions have constants because the test code handles them specially.
 const (
 	bare     version = "bare"
 	leaving  version = "leaving"
-	founding version = "founding" // only the local files
+	founding version = "founding" // writes only the files on the workstation
 )
 
-// desired is the state of each host in one version. The second host has only member.service and the
-// static pod.
+// desired describes what the hosts should have in one version of the test inventory. The second
+// host gets only member.service and the static pod.
 type desired struct {
 	text        string   // plain files
 	member      string   // configuration of member.service
@@ -63,7 +63,7 @@ var versions = map[version]desired{
 type scenario struct {
 	name      string
 	from, to  version
-	upgrade   bool // large files are transferred to all hosts first
+	upgrade   bool // the change is an upgrade, so binaries are transferred to all hosts before any service is updated
 	rollsBack bool
 }
 
@@ -80,7 +80,7 @@ var scenarios = []scenario{
 	{name: "reset of all hosts", from: "second", to: "reset"},
 }
 
-// describe adds the steps of a version.
+// describe replaces the fleet's steps with the steps that bring the hosts to version v.
 func (f *testFleet) describe(t *testing.T, v version) {
 	t.Helper()
 	f.steps = nil
@@ -123,13 +123,14 @@ const (
 
 var faultBackup = []byte("all that the cluster stored\n")
 
-// faultEtcdutl is a fake that writes the WAL that etcdBegins prepared.
+// faultEtcdutl is a fake etcdutl. It builds a data directory from the snapshot and from the
+// write-ahead log that etcdBegins has prepared.
 const faultEtcdutl = `mkdir -p "$5/member/wal"
 cp "$HOST/bin/etcd.wal" "$5` + faultEtcdLog + `"
 cp "$3" "$5/member/db"
 `
 
-// logOf returns the start of a member's WAL, which holds the cluster ID.
+// logOf returns the first record of an etcd write-ahead log, which holds the given cluster ID.
 func logOf(t *testing.T, cluster uint64) []byte {
 	t.Helper()
 	metadata, err := (&etcdserverpb.Metadata{NodeID: 1, ClusterID: cluster}).Marshal()
@@ -150,8 +151,8 @@ func writeLog(t *testing.T, file string, cluster uint64) {
 	}
 }
 
-// keepsData checks that the members' data from before a restore still exists. A restore that
-// started twice leaves two directories.
+// keepsData checks that each host still has its etcd data from before the restore. It searches all
+// backup directories, because a restore that was interrupted and repeated leaves two of them.
 func (w *faultWorld) keepsData(t *testing.T, here string) {
 	t.Helper()
 	for name, h := range w.hosts {
@@ -162,7 +163,8 @@ func (w *faultWorld) keepsData(t *testing.T, here string) {
 	}
 }
 
-// etcdBegins gives each host's etcdutl the cluster ID that the delta's restore will use.
+// etcdBegins prepares a write-ahead log for each host's fake etcdutl. The log has the cluster ID
+// that the planned restore will use.
 func (f *testFleet) etcdBegins(t *testing.T, delta *plan.Delta) {
 	t.Helper()
 	for _, item := range delta.Items {
@@ -217,7 +219,8 @@ func (f *testFleet) describeHost(t *testing.T, host string, w desired) {
 	}
 }
 
-// seen returns a rollout whose only health check is the member's process.
+// seen returns the settings for a rolling update whose only health check is that the given process
+// is running.
 func (f *testFleet) seen(group string, process resource.Process) *plan.Rollout {
 	return &plan.Rollout{Group: group, After: []resource.Check{{Kind: resource.CheckProcess, Host: process.Host, Process: process}}}
 }

@@ -16,11 +16,13 @@ import (
 
 var update = flag.Bool("update", false, "write the fault injection statistics to docs/concepts/reliability.md")
 
-// allFaults reports whether all combinations are tested, in place of a random sample.
+// allFaults reports whether every fault is injected at every possible position, and not only at a
+// random sample.
 func allFaults() bool { return os.Getenv("KINSTALL_FAULTS") == "all" }
 
-// drawFaults returns the faults to test with a scenario, and the number of boundaries at which to
-// inject each fault. The environment variable KINSTALL_FAULTS selects them:
+// drawFaults returns the faults to test with a scenario, and the number of boundaries (positions
+// between two script commands) at which to inject each fault. The environment variable
+// KINSTALL_FAULTS selects them:
 //   - unset: three faults, each at one boundary
 //   - a number N: every fault, each at N boundaries
 //   - "all": every fault at every boundary
@@ -36,7 +38,8 @@ func drawFaults(random *rand.Rand, boundaries int) (kinds []injectedFault, point
 	return kinds[:3], 1
 }
 
-// faultStatistics holds the suite's statistics.
+// faultStatistics counts the injected faults and the recoveries, for the table in
+// docs/concepts/reliability.md.
 type faultStatistics struct {
 	mu         sync.Mutex
 	begin      time.Time
@@ -44,14 +47,14 @@ type faultStatistics struct {
 	tested     map[[2]string]int // by scenario and fault
 	recovered  map[[2]string]int
 	overlaps   int // overlapping scripts of two applies
-	unexpected int // files that were neither old nor new, or not in the delta
+	unexpected int // number of files with content that an apply without faults never produces
 }
 
 func newFaultStatistics() *faultStatistics {
 	return &faultStatistics{begin: time.Now(), boundaries: map[string]int{}, tested: map[[2]string]int{}, recovered: map[[2]string]int{}}
 }
 
-// addScenario records a scenario's number of boundaries.
+// addScenario records the number of positions at which a fault can be injected in a scenario.
 func (f *faultStatistics) addScenario(s scenario, boundaries int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -110,7 +113,8 @@ func (f *faultStatistics) String() string {
 
 var publishing sync.Mutex
 
-// publish writes a test's statistics between two markers in the documentation.
+// publish logs a test's statistics. With -update, it also writes them to
+// docs/concepts/reliability.md, between the two markers for that test.
 func publish(t *testing.T, text string) {
 	t.Helper()
 	t.Log("\n" + text)

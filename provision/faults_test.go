@@ -12,14 +12,16 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// The fault injection suite. A fault hits an apply at a boundary between two commands of its
-// scripts, which run in real shells on real files. A second apply must then produce the same result
-// as an apply without a fault. Two hosts are simulated, including systemd and the kubelet.
+// This is the fault injection suite. It interrupts an apply with a fault, such as a power loss,
+// between two commands of a script. Such a position is called a boundary. A second apply must then
+// produce the same result as an apply without a fault. The scripts run in real shells on real
+// files, on two hosts with a simulated systemd and kubelet.
 //
-// faults_scenarios_test.go defines the changes, and faults_injection_test.go the faults.
+// faults_scenarios_test.go defines the changes to apply, and faults_injection_test.go defines the
+// faults.
 
-// TestFaults injects random faults into each scenario, at random boundaries of one host. See
-// drawFaults.
+// TestFaults applies each scenario and injects random faults at random positions in the scripts of
+// one host. drawFaults decides how many faults are tested.
 func TestFaults(t *testing.T) {
 	needRoot(t)
 	seed := uint64(time.Now().UnixNano())
@@ -57,7 +59,8 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// recover injects a fault at a boundary and applies again.
+// recover runs an apply with a fault at the given position. It then applies again without a fault,
+// and checks that the hosts end up with the wanted files.
 func (w *faultWorld) recover(t *testing.T, s scenario, kind injectedFault, at int, wanted map[string]map[string]string) {
 	t.Helper()
 	w.trouble, w.unexpected = 0, 0
@@ -86,7 +89,7 @@ func (w *faultWorld) recover(t *testing.T, s scenario, kind injectedFault, at in
 	}
 	if !s.rollsBack {
 		w.describe(t, s.to)
-		if versions[s.to].restored { // another apply would restore again
+		if versions[s.to].restored { // stop requesting the restore, or the next plan would restore the backup again
 			w.goal = nil
 		}
 		if found := changes(w.survey(t)); len(found) > 0 {

@@ -36,8 +36,9 @@ func (f *testFleet) describeWorkstation(t *testing.T) {
 	f.step(plan.Operator, resource.LockFile{Path: path, Before: before, After: lockText})
 }
 
-// TestKilledWhileWritingBesideTheInventory kills an apply at each file system event on the local
-// machine.
+// TestKilledWhileWritingBesideTheInventory kills an apply while it writes the lock file and the pki
+// directory on the workstation. It repeats this for each file system event of the apply. The next
+// apply must always succeed.
 func TestKilledWhileWritingBesideTheInventory(t *testing.T) {
 	needRoot(t)
 	t.Parallel()
@@ -141,7 +142,7 @@ func (w *faultWorld) killAtEvent(t *testing.T, at int) int {
 	if at == 0 && err != nil {
 		t.Fatalf("without being killed: %v", err)
 	}
-	// A final event marks the end.
+	// Create one more file. Its event tells the counting goroutine that no more events follow.
 	end := filepath.Join(dir, "end")
 	if err := os.WriteFile(end, nil, 0o600); err != nil {
 		t.Fatal(err)

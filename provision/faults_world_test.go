@@ -33,7 +33,8 @@ var faultHosts = []string{"shaolin", "wudang"}
 // patientDial is a generous connection timeout, so that slow machines don't fail the test.
 const patientDial = time.Minute
 
-// memberChecks decides whether a member is healthy from the files that it was started with.
+// memberChecks is a fake health check. It decides whether a simulated service is healthy from the
+// content of the files that the service was started with.
 type memberChecks struct {
 	fakeChecks
 	hosts map[string]*testHost
@@ -103,7 +104,7 @@ func TestFaultsApply(t *testing.T) {
 	}
 }
 
-// try applies with a new fleet, like a separate run.
+// try runs an apply with new connections, as a separate kinstall process would.
 func (f *testFleet) try(t *testing.T, a attempt) error {
 	t.Helper()
 	f.connectFor(t, a.KeepAlive)
@@ -112,7 +113,8 @@ func (f *testFleet) try(t *testing.T, a attempt) error {
 	return err
 }
 
-// connectFor creates a fleet that waits for the previous fleet's scripts.
+// connectFor replaces the fleet's connections with new ones. The new fleet waits for scripts of the
+// previous apply that may still be running.
 func (f *testFleet) connectFor(t *testing.T, keepAlive time.Duration) {
 	t.Helper()
 	if f.Fleet != nil {
@@ -159,7 +161,7 @@ type faultWorld struct {
 	apply  *exec.Cmd
 
 	mu     sync.Mutex
-	passed map[string]map[string]bool // by host and path: every state of a file during an apply without faults
+	passed map[string]map[string]bool // for each host and path, every state that the file has during an apply without faults
 	// These fields are counters for one injected fault. The first counts all failures. The second
 	// counts the files that had neither their old nor their new content, or were not in the delta.
 	trouble, unexpected int
@@ -238,9 +240,9 @@ func (w *faultWorld) errorf(t *testing.T, format string, a ...any) {
 	t.Errorf(format, a...)
 }
 
-// strike applies a scenario and injects a fault at the boundary with the given number. If the
-// number is 0, strike injects no fault and records the hosts' intermediate states. It returns when
-// the apply has ended.
+// strike applies a scenario and injects a fault at the given position (boundary) in the scripts. If
+// the position is 0, strike injects no fault, and records the hosts' intermediate states for
+// comparison. It returns when the apply has ended.
 func (w *faultWorld) strike(t *testing.T, s scenario, at int, kind injectedFault) (err error) {
 	t.Helper()
 	w.Close()
@@ -262,7 +264,7 @@ func (w *faultWorld) strike(t *testing.T, s scenario, at int, kind injectedFault
 	a := attempt{To: s.to, Upgrade: s.upgrade, KeepAlive: kind.keepAlive}
 	if kind.kills {
 		err = w.begin(t, a)()
-	} else { // a child process would only be slower
+	} else { // this fault does not kill the apply, so run it in the test's own process, which is faster
 		f := &testFleet{hosts: w.hosts, inventory: w.inventory}
 		f.openAuthorities(t)
 		err = f.try(t, a)
@@ -273,8 +275,8 @@ func (w *faultWorld) strike(t *testing.T, s scenario, at int, kind injectedFault
 		if had == 0 || err != nil && !s.rollsBack {
 			t.Fatalf("it ended after %d boundaries, before the fault: %v", had, err)
 		}
-		// This run had fewer boundaries, because more steps shared a script. Inject the fault at
-		// the last boundary instead.
+		// The apply ended before it reached the chosen position, because more steps than usual
+		// shared a script. Repeat it with the fault at its last position.
 		return w.strike(t, s, had, kind)
 	}
 	return err
@@ -345,8 +347,8 @@ func (h *testHost) endsAll() bool {
 	return h.active == 0
 }
 
-// oneAtATime checks that no member is changed while another member of its group has not passed its
-// health check.
+// oneAtATime checks that a rolling update changes one host at a time. A service must not be changed
+// on one host before it has passed its health check on the other host.
 func (w *faultWorld) oneAtATime(t *testing.T, s scenario) {
 	if s.from == bare || s.to == leaving || versions[s.to].reset {
 		return
@@ -373,7 +375,8 @@ func temporary(path string) bool {
 // nothing is the value recorded for a path that does not exist.
 const nothing = "nothing"
 
-// pass records the current state of all files on the hosts.
+// pass adds the current state of every file on the hosts to w.passed, the set of states that are
+// valid during an apply.
 func (w *faultWorld) pass(t *testing.T) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -396,8 +399,8 @@ func (w *faultWorld) pass(t *testing.T) {
 	}
 }
 
-// findLeftovers reports file states that an apply without faults never produces: files that are
-// neither old nor new, and files outside the delta.
+// findLeftovers fails the test for each file in a state that an apply without faults never
+// produces. Examples are a half-written file, and a file that the plan does not mention.
 func (w *faultWorld) findLeftovers(t *testing.T, here string) {
 	t.Helper()
 	trees := w.trees(t)

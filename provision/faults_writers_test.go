@@ -44,7 +44,8 @@ func TestTwoAppliesAtOnce(t *testing.T) {
 	}
 }
 
-// applyTwice starts two applies at the same time, and expects the files of exactly one of them.
+// applyTwice starts two applies with different file contents at the same time. Afterwards, all
+// files must have the content of the same apply.
 func (f *testFleet) applyTwice(t *testing.T, texts ...string) {
 	t.Helper()
 	done := make(chan error, len(texts))

@@ -85,8 +85,8 @@ func TestWriteFile(t *testing.T) {
 	}
 }
 
-// A reader that opened the file earlier keeps the old content, and a later reader gets the new
-// content. A hard link shows that the inode was replaced.
+// WriteFile replaces a file atomically and never modifies it in place. The test keeps a hard link
+// to the old file, which must still have the old content afterwards.
 func TestWriteFileIsAtomic(t *testing.T) {
 	m, h := machineOf(t)
 	file := h.path("/etc/file")
@@ -109,8 +109,8 @@ func TestWriteFileIsAtomic(t *testing.T) {
 	}
 }
 
-// A new file is private from its first byte. A fake sha256sum checks the mode, because it runs
-// before the owner and mode are set.
+// Other users can't read a new file at any time while it is written. The test checks the mode from
+// a fake sha256sum, because the script calls sha256sum before it sets the final owner and mode.
 func TestWriteFileIsPrivateFromTheFirstByte(t *testing.T) {
 	m, h := machineOf(t)
 	h.program(t, "sha256sum", `for f in "$HOST"/etc/.kinstall.*; do stat -c '%a %s' "$f" >>"$HOST/seen"; done
@@ -265,7 +265,8 @@ func TestWriteFileLikeBefore(t *testing.T) {
 	}
 }
 
-// The kubelet reads every file in its manifest directory, hidden or not.
+// The temporary file for a static pod manifest must not be created in the manifest directory,
+// because the kubelet reads every file there, hidden or not.
 func TestManifestsAreStagedElsewhere(t *testing.T) {
 	m, h := machineOf(t)
 	h.program(t, "sha256sum", `ls -A "$HOST/etc/kubernetes/manifests" >>"$HOST/seen"
@@ -417,7 +418,8 @@ func fits(cert, key []byte) error {
 	return err
 }
 
-// Secrets are sent only as payload. They appear in no command line, script, output or error.
+// A secret is sent only as the data on a script's standard input. It must not appear in any command
+// line, script, output or error.
 func TestSecretsStayInThePayload(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

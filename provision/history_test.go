@@ -12,7 +12,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// withSettings gives the fleet's plan the settings of a compiled inventory.
+// withSettings copies the settings of an example inventory into the fleet's plan, so that the
+// history of applies has settings to record.
 func (f *testFleet) withSettings(t *testing.T, zone string) {
 	t.Helper()
 	inv, _, diags := inventory.Load("../inventories/lab.hcl", inventory.Options{HomeDir: "/home/user"})

@@ -27,8 +27,9 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// testHost is an SSH server that records its scripts and runs them with the local /bin/sh. It
-// remaps the host's fixed paths (state, backups, lock, the kubelet's manifests) below dir.
+// testHost is an SSH server that records its scripts and runs them with the local /bin/sh. In each
+// script, it rewrites the paths of the state file, backups, lock and static pod manifests to paths
+// below the test's own directory.
 type testHost struct {
 	*sshtest.Server
 	dir string
@@ -36,9 +37,10 @@ type testHost struct {
 
 	// answer, if set, can intercept a script and return its exit code. It may block.
 	answer func(script string, stdout, stderr io.Writer) (code int, taken bool)
-	// faults, if set, pauses scripts that change the host between two commands.
+	// faults, if set, pauses scripts between two commands to inject a fault. It affects only
+	// scripts that change the host.
 	faults *failpoints
-	// node, if set, is the node name for the simulated kubelet. See kubelet.
+	// node, if set, enables the simulated kubelet (see testHost.kubelet) and is its node name.
 	node string
 	pods sync.Mutex
 
@@ -74,7 +76,8 @@ func hostAt(dir string) *testHost {
 // path returns the local path for a path on the host.
 func (h *testHost) path(p string) string { return h.dir + p }
 
-// stagingPrefix starts the names of the host's staging directories. All test hosts share /var/tmp.
+// stagingPrefix returns the name prefix of this host's upload directories. Each test host needs its
+// own prefix, because all of them share /var/tmp.
 func (h *testHost) stagingPrefix() string { return "kinstall." + resource.SHA256([]byte(h.dir))[:6] }
 
 // program installs a shell script as a program on the host.
@@ -186,8 +189,9 @@ func (h *testHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer)
 	return 255
 }
 
-// withoutBootstrap returns a script that bypasses the SSH bootstrap, for hosts that run very many scripts.
-// The bootstrap takes four processes and is tested in package ssh.
+// withoutBootstrap returns a script that skips the startup code which package ssh runs before each
+// script. That code starts four processes, which slows down tests with very many scripts. Package
+// ssh has its own tests for it.
 func withoutBootstrap(mark string, payload int, script string) string {
 	return fmt.Sprintf("echo \"%[1]s $$\"; echo %[1]s >&2; kinstall_stdin=%[2]d\nss() { :; }\n%[3]s\n# kinstall_script\n", mark, payload, script)
 }
@@ -310,7 +314,8 @@ func newUnlockedFleet(t *testing.T, options fleet.Options, names ...string) *tes
 	return f
 }
 
-// reconnect simulates a new run of kinstall. Only the hosts keep their state.
+// reconnect simulates a new run of kinstall. It discards all connections and in-memory state; the
+// files on the hosts stay.
 func (f *testFleet) reconnect(t *testing.T, options fleet.Options) {
 	t.Helper()
 	f.Close()
@@ -348,7 +353,7 @@ func (f *testFleet) plan() *plan.Plan {
 	return p
 }
 
-// survey observes the hosts and returns the delta.
+// survey reads the hosts' state and returns the planned changes, as kinstall plan does.
 func (f *testFleet) survey(t *testing.T) *plan.Delta {
 	t.Helper()
 	p := f.plan()
@@ -416,7 +421,8 @@ func outcomes(report *Report) map[plan.StepID]EventKind {
 	return found
 }
 
-// self returns the current user's ownership, so that tests need not run as root.
+// self returns a file ownership with the current user and the given mode, so that tests need not
+// run as root.
 func self(t *testing.T, mode uint32) resource.Ownership {
 	t.Helper()
 	u, err := user.Current()
@@ -430,8 +436,8 @@ func self(t *testing.T, mode uint32) resource.Ownership {
 	return resource.Ownership{Mode: mode, Owner: u.Username, Group: g.Name}
 }
 
-// needRoot skips tests of files that are always owned by root, such as state files, certificates
-// and binaries.
+// needRoot skips the test unless it runs as root. Use it in tests that write files which must be
+// owned by root, such as state files, certificates and binaries.
 func needRoot(t *testing.T) {
 	t.Helper()
 	if os.Getuid() != 0 {

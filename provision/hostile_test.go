@@ -27,7 +27,8 @@ import (
 // missing is a file resource that does not exist yet. Every host in these tests has a step for it.
 var missing = resource.File{Path: "/nonexistent/kinstall", Content: "x"}
 
-// honestAnswer returns the output of a real host that is probed for the file /nonexistent/kinstall.
+// honestAnswer returns the output that a well-behaved host prints when kinstall reads its state,
+// including the query for the file /nonexistent/kinstall.
 func honestAnswer(t *testing.T) string {
 	t.Helper()
 	f := newUnlockedFleet(t, fleet.Options{}, "template")
@@ -42,7 +43,8 @@ func honestAnswer(t *testing.T) string {
 	return "BEGIN kinstall probe" + text[:end+1] + last + "\n"
 }
 
-// replaceAnswer replaces the text of one label in a probe output.
+// replaceAnswer edits the output of the script that reads a host's state. It replaces the answer
+// that has the given label with the given text.
 func replaceAnswer(t *testing.T, answer, label, text string) string {
 	t.Helper()
 	before, rest, found := strings.Cut(answer, "\n"+label+" ok ")
@@ -86,7 +88,7 @@ func peak() (stop func() uint64) {
 	}
 }
 
-// newMixedFleet returns a fleet with the given server and one step for each host.
+// newMixedFleet returns a fleet whose hosts are the given SSH servers, with one step for each host.
 func newMixedFleet(t *testing.T, options fleet.Options, servers map[string]*sshtest.Server) *testFleet {
 	t.Helper()
 	f := newUnlockedFleet(t, options)
@@ -188,7 +190,8 @@ func labels(n int) []string {
 	return all
 }
 
-// checkRefused checks the content and form of a host's error.
+// checkRefused checks that reading the host "emei" failed, and that the error starts with the
+// host's name, contains the wanted text and is safe to print.
 func checkRefused(t *testing.T, o plan.Observation, want string) {
 	t.Helper()
 	if o.Err == nil || !strings.HasPrefix(o.Err.Error(), "emei: ") || !strings.Contains(o.Err.Error(), want) {
@@ -250,7 +253,8 @@ func TestHundredHostileHostsInMemory(t *testing.T) {
 	}
 }
 
-// Unexpectedly large files are compared by digest.
+// If a file on a host is much larger than expected, the plan compares only its digest and does not
+// read its content.
 func TestObserveLargeFiles(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
@@ -277,7 +281,7 @@ func TestObserveLargeFiles(t *testing.T) {
 	}
 }
 
-// Slow hosts are reported with their waiting time.
+// While the plan waits for a slow host, it logs the host's name and how long it has waited.
 func TestObserveNamesSlowHosts(t *testing.T) {
 	var mu sync.Mutex
 	var said []string
@@ -305,7 +309,8 @@ func TestObserveNamesSlowHosts(t *testing.T) {
 	}
 }
 
-// A host that does not respond to the lock request is left out.
+// Locking does not wait forever for a host that never finishes its answer. The run continues
+// without that host.
 func TestLockHasADeadline(t *testing.T) {
 	for name, how := range map[string]sshtest.Misbehaviour{
 		"silent": sshtest.Silent, "drip": sshtest.Drip(5 * time.Millisecond), "flood": sshtest.Flood(false, true),
@@ -353,7 +358,8 @@ func TestStepHasADeadline(t *testing.T) {
 	}
 }
 
-// Calls to daemons also have a timeout on the host.
+// Commands that talk to a daemon, such as systemctl, docker and ctr, run with a timeout on the host
+// itself.
 func TestDaemonCallsHaveATimeout(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]

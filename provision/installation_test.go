@@ -24,9 +24,10 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// These are the limits for a first installation on one host, counted from the first change to the
-// last. A control-plane node normally needs 20 scripts. The limit is slightly higher, because a
-// health check that passes during a batch can add scripts.
+// These are the maximum numbers of scripts and processes that a first installation may run on one
+// host, counted from the first change to the last. A control-plane node normally needs 20 scripts.
+// The limit is slightly higher, because the number depends on timing: if a health check passes
+// while a batch is running, the steps that waited for the check need another script.
 const (
 	mostScripts   = 22
 	mostProcesses = 720
@@ -34,8 +35,9 @@ const (
 
 var traces = flag.String("traces", "", "a directory for what strace says of the processes of each script")
 
-// bareHost is a copy of the test machine with in-memory writes and its own processes and network.
-// Programs with effects outside it are replaced by no-ops.
+// bareHost is a simulated fresh host. It sees the test machine's files, but its writes go to
+// memory, and it has its own processes and network. Programs that could affect the test machine are
+// replaced by programs that do nothing.
 type bareHost struct {
 	*sshtest.Server
 	init string // PID of its init process
@@ -59,8 +61,8 @@ mount -t tmpfs tmpfs var/tmp # where uploads go
 rm -f usr/bin/systemctl bin/systemctl
 exec chroot . sh -c 'echo up; exec sleep infinity'
 `
-	// idlePrograms installs the no-op programs after the host was observed. The fake tar unpacks
-	// empty files.
+	// idlePrograms is a script that replaces system programs with programs that do nothing. The
+	// test runs it after the plan has read the host's state. The fake tar unpacks empty files.
 	idlePrograms = `cd /usr/local/bin
 for name in apt-get ctr hostname ip iptables ip6tables journalctl modprobe swapoff systemctl systemd-run; do
 	echo '#!/bin/sh' >$name
@@ -185,8 +187,9 @@ func summarizeScript(script string) string {
 	return fmt.Sprintf("%.100s", own)
 }
 
-// A first installation of a control-plane node and a worker stays within the limits on scripts and
-// processes. Only the installed programs are faked.
+// A first installation of a control-plane node and a worker runs at most mostScripts scripts and
+// mostProcesses processes on each host. The scripts are real; only the system programs that they
+// call are fakes.
 func TestInstallationTakesFewScripts(t *testing.T) {
 	needRoot(t)
 	others := regexp.MustCompile(`(?s)host "(shaolin|wudang)" \{.*?\n\}`)

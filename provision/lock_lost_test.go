@@ -17,8 +17,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// A lost connection releases the lock. If no one else took it in between, the run continues over a
-// new connection.
+// A host releases its lock when the SSH connection is lost. If no other run takes the lock in the
+// meantime, this run reconnects, takes the lock again and continues.
 func TestLockIsReacquired(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	path := f.directory(t, "shaolin")
@@ -36,8 +36,8 @@ func TestLockIsReacquired(t *testing.T) {
 	}
 }
 
-// During a network outage, Connect waits for as long as the lock may be reacquired. Health checks
-// rely on this wait.
+// During a network outage, Connect does not fail at once. It waits while kinstall is still trying
+// to take the host's lock again. Health checks rely on this wait to survive a short outage.
 func TestConnectWaitsForTheLock(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -97,8 +97,8 @@ func TestLockIsNotReacquired(t *testing.T) {
 	}
 }
 
-// After a run has lost the majority of the locks, it writes to no host, because another run may now
-// hold the majority.
+// A run that no longer holds the locks of a majority of the control-plane nodes must stop writing
+// to all hosts, because another run may now hold the majority.
 func TestMajorityLost(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "wudang": inventory.RoleMaster, "emei": inventory.RoleMaster})
@@ -139,7 +139,7 @@ func TestLockLost(t *testing.T) {
 		fake := h.answer
 		h.answer = func(script string, stdout, stderr io.Writer) (int, bool) {
 			if !strings.Contains(script, "'/test/") {
-				return 0, false // everything except the steps is real, including the locks
+				return 0, false // run this script for real; only the test's named steps are simulated
 			}
 			return fake(script, stdout, stderr)
 		}

@@ -21,10 +21,11 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// many is a number of connection attempts that no test reaches.
+// many is a number so large that refusing this many connections means refusing all of them.
 const many = 1 << 30
 
-// steal drops the host's connections and takes the lock before anyone can reconnect.
+// steal simulates another run that takes the host's lock. It drops the host's connections, refuses
+// new ones, and takes the lock under the given name.
 func (h *testHost) steal(t *testing.T, by string) {
 	h.RefuseDials(many)
 	h.DropConnections()
@@ -41,7 +42,7 @@ func (h *testHost) steal(t *testing.T, by string) {
 	h.RefuseDials(0)
 }
 
-// claim writes another holder's claim to the lock file.
+// claim writes the name and token of another run to the host's lock file.
 func (h *testHost) claim(t *testing.T, by string) {
 	if err := os.WriteFile(h.path(fleet.LockPath), []byte(by+"\nanother token\n"), 0o644); err != nil {
 		t.Error(err)
@@ -66,7 +67,8 @@ func (f *testFleet) roles(roles map[string]string) {
 	}
 }
 
-// directory adds a step that does not need root.
+// directory adds a step that creates a directory on the host, and returns the directory's path. The
+// step does not need root.
 func (f *testFleet) directory(t *testing.T, host string) string {
 	path := f.hosts[host].path("/etc/made")
 	f.step(host, resource.Directory{Path: path, Ownership: self(t, 0o755)})
@@ -80,7 +82,8 @@ func absent(t *testing.T, path string) {
 	}
 }
 
-// Two runs on different hosts still exclude each other, because they change the same cluster.
+// Two runs can't hold locks at the same time even if they change different hosts, because both
+// would change the same cluster.
 func TestLockOfDisjointHosts(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei", "huashan")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "emei": inventory.RoleEtcd})
@@ -182,7 +185,8 @@ func TestLockTimeoutInterrupted(t *testing.T) {
 	}
 }
 
-// A host that could not be locked is not written to, even if it is reachable when it is observed.
+// kinstall never writes to a host that it could not lock, even if the host becomes reachable in
+// time for the plan to read it.
 func TestNotLockedIsNotWritten(t *testing.T) {
 	for _, c := range []struct {
 		name, reason string
@@ -243,7 +247,7 @@ func TestNotLockedIsNotWritten(t *testing.T) {
 				t.Error(err)
 			}
 			absent(t, bad)
-			// Direct scripts are refused too.
+			// A script that is run directly, outside any step, is refused too.
 			if err := f.Machines["wudang"].Script(t.Context(), "write", "mkdir "+bad); err == nil {
 				t.Error("a script was run on a host that is not locked")
 			}
@@ -265,7 +269,9 @@ func TestNothingIsWrittenWithoutLocks(t *testing.T) {
 	absent(t, path)
 }
 
-// The hint includes login advice, because a first apply is often the first contact with a host.
+// If kinstall can't lock a majority of the control-plane nodes, the hint includes advice on SSH
+// login problems. They are a likely cause, because a first apply is often the first contact with a
+// host.
 func TestNoMajorityHint(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster})

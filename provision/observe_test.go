@@ -36,8 +36,9 @@ func tree(t *testing.T, dir string) map[string]string {
 	return found
 }
 
-// Planning uses one connection and one command per host, regardless of the number of queries, and
-// changes nothing. The SSH sessions that probe MaxSessions run no command.
+// Planning uses one SSH connection and one command per host, regardless of the number of queries,
+// and changes nothing. kinstall opens extra SSH sessions to test sshd's MaxSessions limit, but they
+// run no command and are not counted.
 func TestObserveTakesOneConnectionAndOneExecAHost(t *testing.T) {
 	var names []string
 	for i := range 30 {
@@ -86,7 +87,8 @@ func TestObserveTakesOneConnectionAndOneExecAHost(t *testing.T) {
 	}
 }
 
-// replay answers probes with a real host's recorded output.
+// replay is a fake host. It answers the script that reads a host's state with output that was
+// recorded from a real host.
 type replay struct {
 	mu     sync.Mutex
 	answer []byte
@@ -192,7 +194,8 @@ func TestObserveNamesUnreachableHosts(t *testing.T) {
 	}
 }
 
-// Truncated output is an error, never "absent".
+// If a host's output is truncated, reading the host fails. A missing answer must never be taken to
+// mean that a file is absent.
 func TestObserveRefusesHalfAnAnswer(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -210,8 +213,8 @@ func TestObserveRefusesHalfAnAnswer(t *testing.T) {
 	}
 }
 
-// A plan that is limited to some hosts still observes each etcd member once. It observes all hosts
-// if a member has no data and etcd does not answer.
+// A plan that is limited to some hosts still reads the state of every etcd host, once each. If an
+// etcd host has no data and etcd does not answer, the plan reads all hosts.
 func TestObserveQueriesMembersLeftOut(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "huashan", "hengshan")
 	for i := range 2 {

@@ -45,7 +45,7 @@ func wantUntouched(t *testing.T, f *testFleet, e *Executor, delta *plan.Delta, p
 }
 
 func TestApplyChecksWriteAccessFirst(t *testing.T) {
-	// Even root can't create files there.
+	// Even root can't create files in this directory.
 	const readOnly = "/proc/self"
 	for name, r := range map[string]resource.Resource{
 		"lock file":       resource.LockFile{Path: readOnly + "/lab.lock.hcl", After: []byte("new")},
@@ -81,7 +81,8 @@ func TestCheckWritableDir(t *testing.T) {
 	}
 }
 
-// An unavailable release stops the apply before it starts, and all such releases are named.
+// If release files can't be downloaded, the apply fails before its first step, and the error names
+// each of these files.
 func TestApplyFetchesFirst(t *testing.T) {
 	releases := &localReleases{files: map[string]string{}}
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
@@ -160,7 +161,8 @@ func (c interruptedReleases) Fetch(ctx context.Context, _, _ string, progress fu
 	return "", ctx.Err()
 }
 
-// If the lock file changed after the plan was made, no host is changed.
+// If the inventory's lock file (lab.lock.hcl) has changed since the plan, the apply changes no
+// host.
 func TestNoChangesWithoutTheLockFile(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	s := fakes(f)

@@ -144,7 +144,8 @@ func TestRehearsedWhenDeferred(t *testing.T) {
 	}
 }
 
-// If the next script depends on a host's response, the preview reports that.
+// If a step's next script depends on the host's answer to an earlier script, the preview can't show
+// that script and says so.
 func TestRehearsalStopsAtAHostResponse(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", resource.Joined{File: "/etc/kubernetes/bootstrap.conf"})

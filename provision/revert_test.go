@@ -20,8 +20,9 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// revertible prepares a host for rollbacks with a working timer, and with fakes that don't change
-// the test machine.
+// revertible prepares a test host for automatic rollbacks. It installs a fake systemd-run that
+// really runs the rollback timer, and fakes of the system programs so that the test machine is not
+// changed.
 func (h *testHost) revertible(t *testing.T) {
 	t.Helper()
 	h.program(t, "ip", "exit 0")
@@ -53,7 +54,8 @@ func (h *testHost) file(t *testing.T, path, content string) {
 	}
 }
 
-// sessions returns the states of the host's sessions, such as "confirmed" and "reverted".
+// sessions returns the state of each automatic rollback session on the host, such as "confirmed" or
+// "reverted".
 func (h *testHost) sessions(t *testing.T) []string {
 	t.Helper()
 	var marks []string
@@ -140,7 +142,8 @@ func TestRevertibleStepIsConfirmedOverANewConnection(t *testing.T) {
 	}
 }
 
-// Two steps that wait for each other can only finish if they share a session.
+// Concurrent steps with automatic rollback share one rollback session. The two steps in this test
+// wait for each other, so they can finish only if they share the session.
 func TestRevertibleStepsShareASession(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -191,8 +194,8 @@ func TestHostThatIsCutOffUndoesItself(t *testing.T) {
 	}
 }
 
-// A step that is resent after a connection loss must not start once the session has expired,
-// because nothing would roll it back.
+// After a connection loss, a step's script is sent again. It must not start if its rollback session
+// has expired in the meantime, because nothing would then roll back its change.
 func TestRevertibleStepThatArrivesTooLate(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{ConfirmTimeout: time.Second}, "shaolin")
@@ -224,7 +227,8 @@ func TestRevertibleStepThatArrivesTooLate(t *testing.T) {
 	}
 }
 
-// A rollback also restores a unit's files, which earlier steps wrote.
+// The automatic rollback of a unit also restores the unit's files, although earlier steps wrote
+// them.
 func TestUndoneUnitGetsItsFilesBack(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{ConfirmTimeout: 2 * time.Second}, "shaolin")
@@ -258,7 +262,8 @@ func TestUndoneUnitGetsItsFilesBack(t *testing.T) {
 	}
 }
 
-// A step may take longer than the confirmation timeout.
+// A step may take longer than the confirmation timeout without being rolled back, because kinstall
+// extends the rollback timer while the step runs.
 func TestLongRevertibleStepPutsTheHostOff(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{ConfirmTimeout: 2 * time.Second}, "shaolin")
@@ -271,7 +276,7 @@ func TestLongRevertibleStepPutsTheHostOff(t *testing.T) {
 		if strings.Contains(script, "until.$$") {
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			if puts++; puts == 5 { // the step's own Session.Guard is counted first
+			if puts++; puts == 5 { // the first match is the step's own check of its session (Session.Guard), and not an extension of the timer
 				go func() { _ = os.WriteFile(h.path("/enough"), nil, 0o644) }()
 			}
 		}
@@ -292,7 +297,8 @@ echo "$2" >"$HOST/name"
 	}
 }
 
-// crashUnconfirmed simulates a run that dies after it begins a session and before it confirms.
+// crashUnconfirmed simulates a run that crashes after it has started a host's automatic rollback
+// timer, and before it confirms its change.
 func (f *testFleet) crashUnconfirmed(t *testing.T, timeout time.Duration) {
 	t.Helper()
 	h := f.hosts["shaolin"]
@@ -310,7 +316,8 @@ func (f *testFleet) crashUnconfirmed(t *testing.T, timeout time.Duration) {
 	f.Close()
 }
 
-// kinstall dies before it can confirm, and no other run arrives in time.
+// If kinstall crashes before it confirms a change, and no other run connects in time, the host
+// rolls the change back.
 func TestCrashBeforeConfirming(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -329,8 +336,9 @@ func TestCrashBeforeConfirming(t *testing.T) {
 	}
 }
 
-// A new run that arrives before the timeout proves that the host is reachable. It confirms the
-// change and continues from there.
+// If a new run connects before the rollback timer of a crashed run expires, the host is evidently
+// still reachable. The new run therefore confirms the crashed run's change and continues from
+// there.
 func TestNextRunConfirms(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -349,7 +357,9 @@ func TestNextRunConfirms(t *testing.T) {
 	}
 }
 
-// A new run confirms before it observes the host, because a plan without changes begins no session.
+// A new run confirms the pending change of a crashed run before it reads the host's state.
+// Confirming during apply would not be enough: a plan without changes runs no step, so the host
+// would still roll back.
 func TestNextRunConfirmsBeforeItObserves(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -364,8 +374,9 @@ func TestNextRunConfirmsBeforeItObserves(t *testing.T) {
 	}
 }
 
-// A run that fails to get one of the locks confirms nothing. The run that holds that lock may still
-// be running. It may have lost only the lock of the host whose SSH access it broke.
+// A run that fails to get one of the locks must not confirm pending changes on any host. The run
+// that holds that lock may still be running, and may have just broken SSH access to another host.
+// That host must still be able to roll back.
 func TestRefusedRunConfirmsNothing(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
@@ -386,8 +397,9 @@ func TestRefusedRunConfirmsNothing(t *testing.T) {
 	}
 }
 
-// Confirming a unit's change discards the file copies that an interrupted run saved, even if the
-// files needed no change. A later rollback must not restore these copies.
+// An interrupted run may leave rollback copies of a unit's files on the host. When a later run
+// confirms a change of that unit, it deletes these copies, even if the files needed no change.
+// Otherwise a later rollback could restore the outdated copies.
 func TestConfirmedUnitDiscardsFileCopiesOfAnEarlierRun(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")

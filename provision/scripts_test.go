@@ -15,7 +15,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// A script detects by itself that another run has taken the lock.
+// Every script that changes a host checks the lock first, and refuses to run if another run has
+// taken the lock.
 func TestFencedWrite(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -79,7 +80,7 @@ func TestConnectionLostDuringAChange(t *testing.T) {
 			h.read(t, begun)
 			h.DropConnections()
 			<-asked
-			<-asked // the script was reported as running once
+			<-asked // wait until kinstall has asked the host once whether the script is still running
 			if err := os.WriteFile(goOn, nil, 0); err != nil {
 				t.Fatal(err)
 			}
@@ -94,7 +95,8 @@ func TestConnectionLostDuringAChange(t *testing.T) {
 	}
 }
 
-// A script does not run with truncated input.
+// If the connection breaks while a script's standard input is being sent, the script must not run
+// with the truncated input.
 func TestConnectionLostWithInput(t *testing.T) {
 	f := newFleet(t, fleet.Options{KeepAlive: 500 * time.Millisecond}, "shaolin")
 	h, m := f.hosts["shaolin"], f.Machines["shaolin"]
@@ -107,7 +109,7 @@ func TestConnectionLostWithInput(t *testing.T) {
 		}
 		return 0, false
 	}
-	input := bytes.Repeat([]byte("line\n"), 1<<20) // more than the SSH window
+	input := bytes.Repeat([]byte("line\n"), 1<<20) // larger than the SSH window, so the input can't be sent all at once
 	if err := m.Write(t.Context(), ssh.Command{Label: "write", Root: true, Stdin: input, Script: "wc -l >>" + path + "\n"}); err != nil {
 		t.Error(err)
 	}
@@ -151,8 +153,8 @@ func TestConnectionLostBeforeAChange(t *testing.T) {
 	absent(t, path+"/more")
 }
 
-// Output survives a connection loss, both for scripts that change the host and can't be repeated,
-// and for read-only scripts.
+// kinstall gets a script's output even if the connection is lost. This holds for scripts that
+// change the host, which can't be run again, and for read-only scripts.
 func TestConnectionLostWithOutput(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h, m := f.hosts["shaolin"], f.Machines["shaolin"]

@@ -31,8 +31,8 @@ esac
 	h.program(t, "systemctl", "")
 }
 
-// Files get the SELinux context of their destination. The policy is extended for custom data
-// directories and for load balancers.
+// Files get the SELinux context of their destination directory. kinstall also adds the SELinux
+// rules that a custom data directory and a load balancer need.
 func TestSELinuxStaysEnforcing(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
@@ -59,7 +59,8 @@ func TestSELinuxStaysEnforcing(t *testing.T) {
 	}
 }
 
-// Binaries that were installed before the container policy are relabeled when it is installed.
+// Installing the SELinux policy for containers also relabels the binaries that were installed
+// before that policy.
 func TestPolicyInstallationRelabelsBinaries(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "emei")
 	f.step("emei", resource.Package{Name: "kmod"})

@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// An unreachable host is skipped. The other hosts are changed, including steps that depend on that
-// host.
+// When an unreachable host is skipped, the other hosts are still changed. This includes their steps
+// that would normally wait for the skipped host.
 func TestSkipUnreachable(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei", "huashan")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "wudang": inventory.RoleMaster, "emei": inventory.RoleMaster, "huashan": inventory.RoleWorker})

@@ -15,9 +15,9 @@ import (
 
 func TestSnapshotOfTheLatestMember(t *testing.T) {
 	needRoot(t)
-	revisions := map[string]int{"shaolin": 70, "wudang": 71, "emei": 0} // 0: unreadable
+	revisions := map[string]int{"shaolin": 70, "wudang": 71, "emei": 0} // etcd revision in each host's database; 0 means that the database can't be read
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei")
-	f.inventory.Etcd.DataDir = "/etc/kubernetes/etcd" // remapped for each host, see testHost.serve
+	f.inventory.Etcd.DataDir = "/etc/kubernetes/etcd" // each test host maps this path to its own directory; see testHost.serve
 	for i := range f.inventory.Hosts {
 		host := &f.inventory.Hosts[i]
 		h := f.hosts[host.Name]

@@ -43,8 +43,9 @@ func etcdData(t *testing.T, directory string, cluster uint64, revision int, name
 	}
 }
 
-// A restore moves the old data to a directory that is named after the new cluster ID. The member's
-// current cluster ID therefore identifies the data from before the last restore.
+// To undo a restore, kinstall must find the etcd data from before that restore. A restore moves the
+// old data to a directory that is named after the new cluster ID, so etcd's current cluster ID
+// identifies the right directory.
 func TestSnapshotBeforeARestore(t *testing.T) {
 	needRoot(t)
 	const older, first, second, third = 0xa, 0xb, 0xc, 0xd // cluster IDs, oldest first
@@ -92,7 +93,7 @@ func TestSnapshotBeforeARestore(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang")
-			f.inventory.Etcd.DataDir = "/etc/kubernetes/etcd" // remapped for each host, see testHost.serve
+			f.inventory.Etcd.DataDir = "/etc/kubernetes/etcd" // each test host maps this path to its own directory; see testHost.serve
 			for i := range f.inventory.Hosts {
 				host := &f.inventory.Hosts[i]
 				h := f.hosts[host.Name]
@@ -126,7 +127,8 @@ func TestSnapshotBeforeARestore(t *testing.T) {
 	}
 }
 
-// An unreachable member may have newer data than the others.
+// Undoing a restore fails if an etcd host is unreachable, because that host may have newer data
+// than the other hosts.
 func TestSnapshotBeforeARestoreWithoutAMember(t *testing.T) {
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.inventory.Hosts[0].Roles = []string{inventory.RoleEtcd}

@@ -16,8 +16,8 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// failingReleases lets the first fetch of each location succeed; that fetch happens before the
-// first step. It fails later fetches of one chosen location.
+// failingReleases is a Releases that makes the transfer of one chosen file fail. The first fetch of
+// that file succeeds, so that the checks before the first step pass; later fetches fail.
 type failingReleases struct {
 	localReleases
 	missing string
@@ -32,8 +32,8 @@ func (r *failingReleases) Fetch(ctx context.Context, location, sha256 string, pr
 	return r.localReleases.Fetch(ctx, location, sha256, progress)
 }
 
-// In an upgrade, large files reach all hosts before any member is changed. If a transfer fails, no
-// member is changed.
+// An upgrade transfers the binaries to all hosts before it updates any service. If a transfer
+// fails, no service is updated.
 func TestUpgradesAreStagedFirst(t *testing.T) {
 	needRoot(t)
 	for _, c := range []struct {
@@ -48,7 +48,7 @@ func TestUpgradesAreStagedFirst(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
-			for _, h := range f.hosts { // everything except the members is real
+			for _, h := range f.hosts { // simulate only the scripts of the dummy services; all other scripts really run
 				h.answer = func(script string, _, _ io.Writer) (int, bool) { return 0, strings.Contains(script, "'/test/") }
 			}
 			releases := &failingReleases{localReleases: localReleases{files: map[string]string{}}, missing: c.missing}
@@ -106,8 +106,9 @@ func TestUpgradesAreStagedFirst(t *testing.T) {
 	}
 }
 
-// If an earlier run left a member drained from a load balancer, the configuration is fixed first.
-// The member is then drained as usual.
+// An earlier run may have removed a server from a load balancer and never added it back. The next
+// run first repairs the load balancer's configuration. It then removes the server again during the
+// server's rolling update, as usual.
 func TestRollingUpdateDrainsARepairedBalancer(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin", "emei")

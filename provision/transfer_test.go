@@ -22,7 +22,8 @@ func (h *testHost) stagingDirs() []string {
 	return dirs
 }
 
-// readerFunc calls a function when a stream reaches it.
+// readerFunc is an empty reader that calls a function when it is read. In an io.MultiReader, it
+// triggers an action at a chosen position of the stream.
 type readerFunc func()
 
 func (f readerFunc) Read([]byte) (int, error) { f(); return 0, io.EOF }
@@ -52,7 +53,8 @@ func TestUploadResumesAfterAReconnect(t *testing.T) {
 		if opened++; opened > 1 {
 			return io.NopCloser(bytes.NewReader(content)), nil
 		}
-		// At most 4 MiB are in transit.
+		// Drop the connection after 13 MiB. At most 4 MiB are in transit at any time, so part of
+		// the file has already reached the host.
 		return io.NopCloser(io.MultiReader(bytes.NewReader(content[:13<<20]), readerFunc(h.DropConnections), bytes.NewReader(content[13<<20:]))), nil
 	}
 	remote, err := task.sendSnapshot(t.Context(), resource.Snapshot{Size: int64(len(content)), SHA256: resource.SHA256(content)})
@@ -65,7 +67,8 @@ func TestUploadResumesAfterAReconnect(t *testing.T) {
 	}
 }
 
-// A failed apply keeps a partial file. The next apply resumes it, or removes it if it is not needed.
+// A failed apply leaves a partly uploaded file on the host. The next apply resumes that upload, or
+// removes the file if it is no longer needed.
 func TestPartialUploadsBetweenApplies(t *testing.T) {
 	needRoot(t)
 	content := make([]byte, 9<<20)

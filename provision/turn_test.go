@@ -67,7 +67,8 @@ func (c *fakeChecks) gate(_ context.Context, g resource.Gate, _ func(string)) er
 	return c.opens(g)
 }
 
-// turnOf makes item i of the delta a rolling update.
+// turnOf marks item i of the delta as part of a rolling update, and returns the plan for that
+// update.
 func turnOf(delta *plan.Delta, i int) *plan.Turn {
 	item := delta.Items[i]
 	delta.Turns = append(delta.Turns, plan.Turn{Step: item.Step.ID(), Group: item.Step.Rollout.Group})
@@ -83,7 +84,7 @@ func TestRollingUpdatesAreSequentialInARunningCluster(t *testing.T) {
 			checks := &fakeChecks{}
 			for _, host := range hosts {
 				f.add(plan.Step{Host: host, Resource: named(host), Rollout: &plan.Rollout{Group: "apiserver"}})
-				if !running { // all must run concurrently, or the test would hang
+				if !running { // services that are not running yet must all start concurrently, or this test hangs
 					_, release := s.block(host)
 					defer release()
 				}
@@ -123,7 +124,8 @@ func TestRollingUpdatesAreSequentialInARunningCluster(t *testing.T) {
 	}
 }
 
-// If the cluster can't tolerate a member's downtime, no member of its group is changed.
+// If the cluster is too unhealthy to tolerate the downtime of one instance of a service, the
+// rolling update changes no instance.
 func TestRollingUpdateDoesNotChangeAnUnhealthyCluster(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
@@ -148,7 +150,8 @@ func TestRollingUpdateDoesNotChangeAnUnhealthyCluster(t *testing.T) {
 	}
 }
 
-// After an interrupt, the running update finishes and the next member is not changed.
+// After an interrupt, a rolling update finishes on the current host and does not continue with the
+// next host.
 func TestRollingUpdateInterrupted(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
@@ -182,8 +185,8 @@ func TestRollingUpdateInterrupted(t *testing.T) {
 	}
 }
 
-// If a member is restarted with unchanged files, a rollback has no files to restore, and the error
-// mentions no files.
+// If a service is restarted with unchanged files and then fails, its rollback has no files to
+// restore. The error must not mention any file.
 func TestRollBackWithoutFiles(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	fakes(f)
@@ -242,7 +245,8 @@ func (h *testHost) journal(t *testing.T) []string {
 	return strings.Split(strings.TrimSuffix(string(data), "\n"), "\n")
 }
 
-// member adds a unit and its configuration file to a rollout group.
+// member adds the steps for a unit and its configuration file to a host. The unit is changed by
+// rolling updates.
 func (f *testFleet) member(t *testing.T, host, content string) (config resource.File, unit plan.StepID) {
 	t.Helper()
 	config = resource.File{Path: f.hosts[host].path("/etc/member.env"), Content: content, Ownership: self(t, 0o640)}
@@ -253,8 +257,8 @@ func (f *testFleet) member(t *testing.T, host, content string) (config resource.
 	})
 }
 
-// A member's file is written during its rolling update. If the health check fails, the file is
-// restored and nothing is recorded.
+// A rolling update writes a unit's configuration file. If the unit then fails its health check, the
+// previous file is restored and the host's state file does not record the change.
 func TestFailedUpdateRollsBackAUnitsFiles(t *testing.T) {
 	needRoot(t)
 	hosts := []string{"shaolin", "wudang"}
@@ -344,8 +348,8 @@ func TestFailedUpdateRollsBackAUnitsFiles(t *testing.T) {
 	if info, err := os.Stat(f.hosts[failed].path(rollback.BackupPath)); err != nil || info.Mode().Perm() != 0o700 {
 		t.Errorf("%s: backups: %v, %v", failed, info, err)
 	}
-	// The failed member was started, restarted with the new file, and restarted with the old file.
-	// The other member was never restarted.
+	// Expect three actions on the failed host: the first start, a restart with the new file, and a
+	// restart with the old file. Expect only the first start on the other host.
 	if n := len(f.hosts[failed].journal(t)); n != 3 {
 		t.Errorf("%s: %v", failed, f.hosts[failed].journal(t))
 	}
@@ -362,7 +366,8 @@ func TestFailedUpdateRollsBackAUnitsFiles(t *testing.T) {
 		t.Errorf("the reason for skipping the other member: %q", why)
 	}
 
-	// The next plan sees an inventory change, not drift.
+	// The next plan must attribute the remaining difference to the changed inventory, and not to a
+	// manual change on the host (drift).
 	f.reconnect(t, fleet.Options{})
 	for _, item := range f.survey(t).Items {
 		for _, reason := range item.Change.Reasons {
@@ -373,8 +378,9 @@ func TestFailedUpdateRollsBackAUnitsFiles(t *testing.T) {
 	}
 }
 
-// A run that is killed after it changes a member, but before the health check, records nothing. The
-// next run checks the member and rolls it back if it is unhealthy.
+// A run may be killed after it changes a service and before the service's health check. The state
+// file then does not record the change. The next run checks the service, and rolls it back if it is
+// unhealthy.
 func TestRollBackAcrossRuns(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -483,7 +489,8 @@ func TestFailedUpdateRollsBackAManifest(t *testing.T) {
 			if got := h.read(t, h.path(manifest)); got != "good\n" {
 				t.Errorf("the manifest holds %q", got)
 			}
-			// Each check waits for a new process.
+			// The health checks after the change and after the rollback must both wait for a new
+			// process.
 			want := []string{"before apiserver", "after apiserver kube-apiserver=uid 1", "after apiserver kube-apiserver=uid 1"}
 			if diff := cmp.Diff(want, checks.asked); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
@@ -492,7 +499,8 @@ func TestFailedUpdateRollsBackAManifest(t *testing.T) {
 	}
 }
 
-// A file that someone else changed is neither overwritten nor restored.
+// If someone else has changed a file since the plan, a rolling update does not overwrite the file,
+// and no rollback replaces it.
 func TestRollingUpdateKeepsAFileChangedSincePlan(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -520,8 +528,8 @@ func TestRollingUpdateKeepsAFileChangedSincePlan(t *testing.T) {
 	}
 }
 
-// A member is drained from the load balancer during its change, and is added again whatever the
-// result.
+// A server is removed from the load balancer during its rolling update. It is added back
+// afterwards, whether the update succeeds or fails.
 func TestRollingUpdateDrainsTheBalancers(t *testing.T) {
 	needRoot(t)
 	for name, works := range map[string]error{"it works": nil, "it does not": errors.New("no answer")} {
@@ -557,7 +565,7 @@ func TestRollingUpdateDrainsTheBalancers(t *testing.T) {
 				t.Errorf("Apply: %v", err)
 			}
 			want := []string{"wudang\n"}
-			if works != nil { // and again after the rollback
+			if works != nil { // the load balancer is inspected a second time, in the health check after the rollback
 				want = append(want, "wudang\n")
 			}
 			if diff := cmp.Diff(want, during); diff != "" {
@@ -593,8 +601,8 @@ func TestKeepsProcess(t *testing.T) {
 	}
 }
 
-// A member that fails its health check may have a backup of an older version. The member's current
-// file is the last version known to work, so the rollback keeps the current file.
+// A host's backup of a file may be older than the last version that passed a health check. If the
+// current file is that last good version, a rollback must keep it and ignore the backup.
 func TestRollbackKeepsTheLastGoodFile(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -628,8 +636,8 @@ func TestRollbackKeepsTheLastGoodFile(t *testing.T) {
 	}
 }
 
-// If writing a member's files fails before its restart, the files are restored and the member is
-// not restarted.
+// If a rolling update fails to write one of a service's files, the files that it has already
+// written are restored. The service is not restarted.
 func TestRollBackOfAnUnstartedMember(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
@@ -672,7 +680,7 @@ func TestRollBackOfAnUnstartedMember(t *testing.T) {
 	if done := h.journal(t); len(done) != 1 {
 		t.Errorf("the unit was restarted: %v", done)
 	}
-	// The member keeps running, so no new process is expected.
+	// The service keeps running, so the health check must not wait for a new process.
 	if diff := cmp.Diff([]string{"before etcd", "after etcd"}, checks.asked); diff != "" {
 		t.Errorf("checks (-want +got):\n%s", diff)
 	}

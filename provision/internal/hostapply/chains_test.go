@@ -15,7 +15,9 @@ import (
 )
 
 const (
-	// usersRules precede the cluster's jumps, so hiding one of them changes the jumps' numbers.
+	// usersRules adds a user's own iptables rules, above the rules that jump to the Kubernetes
+	// chains. If iptables-save omits one of the user's rules, its output therefore gives the wrong
+	// rule numbers for the jumps.
 	usersRules = `iptables -P FORWARD DROP
 iptables -N mine
 iptables -A INPUT -s 192.0.2.1 -j DROP
@@ -38,13 +40,15 @@ iptables -A KUBE-ROUTER-INPUT -j KUBE-POD-FW-A
 iptables -A INPUT -j KUBE-ROUTER-INPUT
 iptables -A FORWARD -g KUBE-POD-FW-A
 `
-	// misprint makes iptables-save omit a port, as version 1.8.7 does, and a whole rule.
+	// misprint is a sed program that damages the output of iptables-save. It removes the port from
+	// one rule, as version 1.8.7 does, and removes another rule entirely.
 	misprint  = `s/ -m tcp --dport 22//; /192.0.2.1/d`
 	listRules = "for program in iptables ip6tables; do $program -S; $program -t nat -S; done\n"
 )
 
-// rulesAfter runs setup and then script in a new network namespace, with the real iptables. The sed
-// program edit changes the output of iptables-save. It returns the script's messages and the rules.
+// rulesAfter runs a setup script and then the script under test in a new network namespace, with
+// the real iptables. While the second script runs, the output of iptables-save is filtered through
+// the given sed program. rulesAfter returns the script's messages, followed by the resulting rules.
 func rulesAfter(t *testing.T, setup, edit, script string) string {
 	t.Helper()
 	save, err := exec.LookPath("iptables-save")
@@ -102,7 +106,7 @@ func TestRemovingChainsReportsAnUnreadableTable(t *testing.T) {
 func TestFirewalldReloadRestoresOnlyTheClustersRules(t *testing.T) {
 	const own = "iptables -A FORWARD -s 10.244.0.0/16 -j ACCEPT\n"
 	state := fact.State{Resources: map[string]*fact.Record{"file:/etc/a b": {}}}
-	for _, source := range []string{"10.244.0.0/16", "10.9.0.0/16"} { // the second rule is absent
+	for _, source := range []string{"10.244.0.0/16", "10.9.0.0/16"} { // the state file lists two rules, but only the first exists on the host
 		state.Resources[string(resource.FirewallRule{Table: "filter", Chain: "FORWARD", Rule: []string{"-s", source, "-j", "ACCEPT"}}.ID())] = &fact.Record{}
 	}
 	want := rulesAfter(t, "iptables -P FORWARD DROP\n"+proxyRules+routerRules+own, "", "")

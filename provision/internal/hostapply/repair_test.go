@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/templates"
 )
 
-// repairedHost is a host with its files in a directory, its routes in a network namespace, and a
-// fake iptables that stores rules in a file.
+// repairedHost is a simulated host for testing repair.sh. Its files are in a temporary directory,
+// its routes are in a network namespace, and its fake iptables stores rules in a file.
 type repairedHost struct {
 	namespace
 	dir string
@@ -26,7 +26,7 @@ func newRepairedHost(t *testing.T) repairedHost {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// A bridge, and a flannel VXLAN with one peer.
+	// Create a pod bridge, and a flannel VXLAN interface that knows one other host.
 	h.run(`ip link add kin9 type bridge && ip link set kin9 up
 ip link add flannel.1 type vxlan id 1 dstport 8472 nolearning && ip link set flannel.1 up
 ip neighbour add 10.244.3.0 lladdr 0a:58:0a:f4:03:00 dev flannel.1 nud permanent`, nil)
@@ -93,7 +93,7 @@ func (h repairedHost) read(path string) string {
 	return string(content)
 }
 
-// repair runs the script as the timer does, and returns its output.
+// repair runs repair.sh as its systemd timer would, and returns the script's output.
 func (h repairedHost) repair() string {
 	h.t.Helper()
 	return h.run("cd "+h.dir+"; export HOST="+h.dir+" PATH="+h.dir+"/usr/local/lib/kinstall:$PATH; exec usr/local/lib/kinstall/repair.sh 2>&1", nil)
@@ -147,7 +147,8 @@ func TestRepairRestoresMissingSettings(t *testing.T) {
 		t.Errorf("the plugin of host ports was run with\n%s\nwant\n%s", got, mapped)
 	}
 
-	// Lines around the block are kept. An incomplete block is left for manual repair.
+	// The repair keeps the lines around kinstall's block in /etc/hosts. It does not touch a block
+	// that lacks one of its marker lines, which needs manual repair.
 	h.write("etc/hosts", "10.0.0.1 before\n# BEGIN kinstall hosts\n10.88.0.11 old\n# END kinstall hosts\n\n10.0.0.2 after")
 	h.repair()
 	want := "10.0.0.1 before\n" + strings.TrimPrefix(all, "127.0.0.1 localhost\n") + "\n10.0.0.2 after\n"

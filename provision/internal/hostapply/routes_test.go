@@ -70,7 +70,8 @@ func (n namespace) routes() []string {
 	return routes
 }
 
-// judge observes and diffs the routes as a plan does.
+// judge reads the routes in the namespace and compares them with r, as a plan does. It returns the
+// resulting change.
 func (n namespace) judge(r resource.StaticRoutes, record fact.Record) resource.Change {
 	n.t.Helper()
 	script, err := probe.Script(r.Queries(), "10.88.0.11")
@@ -100,9 +101,9 @@ func TestRoutesDisappearWithTheirTunnel(t *testing.T) {
 	}
 }
 
-// This test uses a real network namespace. All routes are set at once, and their digest then
-// matches the plan. Adding or removing a host changes only that host's routes. Other routes stay,
-// and the boot script sets the same routes.
+// This test sets static routes in a real network namespace. After they are set, the plan must show
+// no change. Adding or removing a host changes only that host's routes, and routes of other
+// programs are kept. The script that runs at boot must set the same routes.
 func TestStaticRoutesInTheKernel(t *testing.T) {
 	n := newNamespace(t)
 	table := func(hosts ...int) resource.StaticRoutes {
@@ -170,7 +171,8 @@ func TestStaticRoutesInTheKernel(t *testing.T) {
 		t.Errorf("other hosts (-want +got):\n%s", diff)
 	}
 
-	// Switch to another network. Removing the routes is idempotent.
+	// Remove the routes, as a switch to another pod network does. Do it twice, because the removal
+	// must be idempotent.
 	for range 2 {
 		n.run(fleet.ScriptHeader+removeRoutesScript(record.Ranges), nil)
 		if diff := cmp.Diff(theirs, n.routes()); diff != "" {
