@@ -16,22 +16,23 @@ type addonJudge struct {
 	*Delta
 	blocked  map[string]HealthFinding
 	changed  map[string]bool      // add-ons that have a change
-	expanded map[resource.ID]bool // the objects of releases
-	// removed are the objects that an upgrade removes from a release.
+	expanded map[resource.ID]bool // the IDs of the objects that belong to Helm releases
+	// removed holds the steps that delete objects which a Helm release no longer contains.
 	removed []Item
 	// unrendered names an add-on whose chart could not be rendered, or is "".
 	unrendered string
-	// uncertain maps an API group to an add-on. The add-on's chart may have more objects of that
-	// group than the chart's preview shows.
+	// uncertain maps an API group to the name of an add-on whose chart is not finally rendered yet.
+	// During apply, that chart may produce more objects of the API group than the plan shows.
 	uncertain map[string]string
 }
 
-// judgeAddons adds the objects of releases to the delta, and finds the add-ons that can't be applied.
+// judgeAddons adds a step for each object of each Helm release to the delta. It also finds the
+// add-ons that can't be applied.
 func (d *Delta) judgeAddons() *addonJudge {
 	j := &addonJudge{Delta: d, blocked: map[string]HealthFinding{}, changed: map[string]bool{}, expanded: map[resource.ID]bool{}, uncertain: map[string]string{}}
 	d.objects = map[StepID]fact.Object{}
 	owners := map[component.ObjectIdentity]string{}
-	existing := map[StepID]string{} // the add-on of each existing namespace
+	existing := map[StepID]string{} // maps the step of each namespace that already exists to the add-on that defines the namespace
 	for _, item := range d.Items {
 		if o, ok := item.Step.Resource.(resource.Object); ok {
 			found, err := d.Observed.Cluster.Object(o.ID().Name())
@@ -65,7 +66,8 @@ func (d *Delta) judgeAddons() *addonJudge {
 	return j
 }
 
-// ObservedObject returns the observed object that a step's change was computed from.
+// ObservedObject returns the Kubernetes object of a step, as kinstall read it from the cluster. The
+// step's change was computed from this object.
 func (d *Delta) ObservedObject(id StepID) (fact.Object, bool) {
 	if found, ok := d.objects[id]; ok {
 		return found, true
@@ -96,9 +98,11 @@ func crdGroup(o resource.Object) string {
 	return ""
 }
 
-// expand returns the steps for a release's objects. The result crds holds the objects of the
-// chart's crds folders, which kinstall applies before the release. The parameter earlier lists the
-// items that precede the release.
+// expand returns a step for each Kubernetes object of the Helm release in item. The first result
+// holds the objects from the chart's crds folders, which kinstall applies before the release. The
+// second result holds all other objects.
+//
+// The parameter earlier lists the items that precede the release in the delta.
 func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.ObjectIdentity]string) (crds, objects []Item) {
 	release, _ := item.Step.Resource.(resource.Release)
 	found, err := j.Observed.Cluster.Release(release.ID().Name())
@@ -121,7 +125,7 @@ func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.Obje
 	add := func(o fact.ReleaseObject, r resource.Object, after []StepID) Item {
 		r.APIVersion, r.Kind, r.Namespace, r.Name, r.Manifest, r.YAML = o.APIVersion, o.Kind, o.Namespace, o.Name, o.Manifest, o.YAML
 		r.Addon, r.Owner, r.Place, r.Conditional = true, release.Name, release.Place, true
-		change, _ := r.Compare(o.Found) // Conditional objects don't fail
+		change, _ := r.Compare(o.Found) // Compare returns no error if r.Conditional is set
 		added := Item{Step: &Step{Host: Cluster, Resource: r, After: after, Block: model.BlockAddon}, Change: &change}
 		if o.Found != nil {
 			j.objects[added.Step.ID()] = *o.Found
@@ -153,9 +157,9 @@ func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.Obje
 		switch owner, taken := claim(o); {
 		case taken && owner != release.Name && o.Kind != "Namespace" && o.Kind != "CustomResourceDefinition" && byHelm:
 			j.block(release.Name, fmt.Sprintf("its chart has %s, which %s also defines", title, ownerName(owner)), "remove the object from one of them")
-		case taken, j.Plan.index().Has(Cluster, added.Step.Resource.ID()): // the plan has its own step for a release's namespace
+		case taken, j.Plan.index().Has(Cluster, added.Step.Resource.ID()): // add no second step for an object, such as the release's namespace, that already has a step
 		case deferred && found.Action == "" && !found.Preview && o.Found != nil:
-			*added.Change = resource.Change{Action: resource.NoOp} // the next plan shows any drift that is left
+			*added.Change = resource.Change{Action: resource.NoOp} // if the object still differs after this apply, the next plan shows the difference
 			fallthrough
 		default:
 			objects = append(objects, added)
@@ -191,8 +195,9 @@ func (d *Delta) ManagesRelease(name string) bool {
 	return recorded || d.Plan.index().Has(Cluster, id)
 }
 
-// deferRelease defers the rendering of a chart to the apply if earlier steps may change the output.
-// It reports whether rendering is deferred.
+// deferRelease decides whether a chart must be rendered during apply instead of now, and reports
+// the decision. Rendering is deferred if earlier steps may change the chart's output, for example
+// by creating a CRD that the chart uses.
 func (j *addonJudge) deferRelease(item Item, found fact.Release, earlier []Item) bool {
 	release, _ := item.Step.Resource.(resource.Release)
 	var cause string
@@ -223,7 +228,8 @@ func (j *addonJudge) deferRelease(item Item, found fact.Release, earlier []Item)
 	return cause != ""
 }
 
-// afterOf returns the add-ons that an add-on depends on through `after`, directly or indirectly.
+// afterOf returns the names of the add-ons that an add-on depends on, directly or indirectly. The
+// dependencies come from the `after` attribute of each add-on.
 func (j *addonJudge) afterOf(addon string) []string {
 	names := []string{addon}
 	for _, a := range slices.Backward(j.Plan.Inventory.Addons) { // `after` can name only earlier add-ons
@@ -234,8 +240,8 @@ func (j *addonJudge) afterOf(addon string) []string {
 	return names[1:]
 }
 
-// extendGate makes an add-on's health check wait for the objects of the add-on's release. The
-// health check then also covers the pods of those objects.
+// extendGate makes an add-on's health check wait for the given objects of the add-on's Helm
+// release. The health check then also requires the pods of those objects to be ready.
 func (j *addonJudge) extendGate(addon string, items []Item) {
 	id := component.AddonGate(addon, nil).ID()
 	at := slices.IndexFunc(j.Items, func(item Item) bool { return item.Step.Host == Cluster && item.Step.Resource.ID() == id })
@@ -243,8 +249,8 @@ func (j *addonJudge) extendGate(addon string, items []Item) {
 	gate, _ := step.Resource.(resource.Gate)
 	gate.Asks = slices.Clone(gate.Asks)
 	for _, item := range items {
-		// The release's own step reports the workloads that Helm applies, because they may differ
-		// from the preview.
+		// Skip the workloads that Helm applies. Helm may apply other workloads than the plan shows,
+		// so the release's own step reports them during apply.
 		if o, _ := item.Step.Resource.(resource.Object); o.Workload() && !o.ByHelm {
 			gate.Asks = append(gate.Asks, fact.Query{Kind: fact.KindWorkload, Name: o.ID().Name()})
 		}

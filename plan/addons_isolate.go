@@ -54,8 +54,8 @@ func kubectl(verb string, o resource.Object) string {
 	return command
 }
 
-// checkRefusal blocks an object's add-on if the API server rejected the dry run, unless another
-// change of this apply may remove the cause.
+// checkRefusal blocks an object's add-on if the API server rejected the object in a dry run. The
+// add-on is not blocked if another change of this apply may remove the cause of the rejection.
 func (j *addonJudge) checkRefusal(item Item, o resource.Object, found fact.Object) {
 	anyChange := func(is func(Item) bool) bool {
 		return slices.ContainsFunc(j.Items, func(other Item) bool {
@@ -66,8 +66,9 @@ func (j *addonJudge) checkRefusal(item Item, o resource.Object, found fact.Objec
 	case found.Failed != "" && !anyChange(mayRepairWebhook):
 		j.block(o.Owner, fmt.Sprintf("%s can't be changed now: %s (%s)", o.Title(), found.Failed, o.Place), "fix the webhook or policy that the message names, and apply again")
 	case found.Failed != "":
-		// The object is retried until the timeout. The steps that may fix the cause must not wait
-		// for the object.
+		// A webhook or policy fails now, but another change may fix it. The apply retries this
+		// object until the timeout. Remove the edges that make other steps wait for this object,
+		// because one of those steps may be the fix.
 		for _, other := range j.Items {
 			_, isGate := other.Step.Resource.(resource.Gate)
 			if i := slices.Index(other.Step.After, item.Step.ID()); i >= 0 && !isGate && AddonOf(other.Step.Resource) != "" {
@@ -88,9 +89,10 @@ func (j *addonJudge) checkRefusal(item Item, o resource.Object, found fact.Objec
 	}
 }
 
-// mayChangeRefusal reports whether a change may make the API server accept an object. Two changes
-// may do so: a change to the object's CRD, and a release upgrade whose hooks may delete the object
-// first.
+// mayChangeRefusal reports whether the given change may make the API server accept the object o,
+// which it rejects now. This is true for a change to the object's CRD. It is also true for an
+// upgrade of the object's Helm release if a pre-upgrade hook runs, because the hook may delete the
+// existing object.
 func mayChangeRefusal(change Item, o resource.Object) bool {
 	switch r := change.Step.Resource.(type) {
 	case resource.Object:
@@ -101,8 +103,9 @@ func mayChangeRefusal(change Item, o resource.Object) bool {
 	return false
 }
 
-// mayRepairWebhook reports whether a change may fix a failing webhook. Any applied object counts,
-// because it may be part of the webhook's server.
+// mayRepairWebhook reports whether a change may fix a failing webhook. This is true if the change
+// deletes a webhook configuration. It is also true if the change applies any object, because that
+// object may be part of the webhook's server.
 func mayRepairWebhook(change Item) bool {
 	_, applied := change.Step.Resource.(resource.Object)
 	return applied || deletesWebhook(change)

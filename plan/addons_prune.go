@@ -11,20 +11,21 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// removedFrom returns the step that deletes an object which a release no longer contains. Helm
-// normally deletes the object between the release's hooks. The step shows the deletion in the plan,
-// and deletes the object if Helm did not.
+// removedFrom returns the step that deletes an object which a Helm release no longer contains.
+// Normally Helm itself deletes the object. The step exists to show the deletion in the plan, and to
+// delete the object if Helm did not.
 func removedFrom(release Item, name string) Item {
 	orphan := resource.Orphan{Was: resource.NewID(resource.KindObject, name), Record: resource.Object{Addon: true}.Remembered()}
 	change, _ := orphan.Diff(fact.Set{}) // never fails
 	return Item{Step: &Step{Host: Cluster, Resource: orphan, After: []StepID{release.Step.ID()}}, Change: &change}
 }
 
-// wantedObjects finds the step that manages an object, by the object's UID or identity.
+// wantedObjects is an index of the Kubernetes objects that the inventory still has. It maps an
+// object's UID or name to the step that manages the object.
 type wantedObjects struct {
 	byUID map[string]StepID
-	// byName has two entries for each object: with and without its namespace. Whether a kind is
-	// namespaced is known only when one of its objects is looked up.
+	// byName lists each object twice: with its namespace and without. When the index is built,
+	// kinstall does not know yet whether the object is namespaced or cluster-scoped.
 	byName map[component.ObjectIdentity]StepID
 }
 
@@ -39,7 +40,8 @@ func (j *addonJudge) wantedObjects() wantedObjects {
 			add(r, item.Step.ID())
 			w.byUID[j.objects[item.Step.ID()].UID] = item.Step.ID()
 		case resource.Release:
-			// Earlier versions applied hooks and the release's record as ordinary objects.
+			// Earlier versions of kinstall applied a chart's hooks and Helm's release Secret as
+			// ordinary objects. Assign those objects to the release, so that they are not deleted.
 			add(resource.Object{APIVersion: "v1", Kind: "Secret", Namespace: r.Namespace, Name: "sh.helm.release.v1." + r.Name + ".v1"}, item.Step.ID())
 			found, _ := j.Observed.Cluster.Release(r.ID().Name())
 			for _, name := range found.HookObjects {
@@ -61,11 +63,12 @@ func (j *addonJudge) wantedBy(w wantedObjects, id resource.ID) StepID {
 	return w.byName[component.Identify(o, live.ClusterScoped)]
 }
 
-// prune handles the objects and releases that were removed from the inventory. It adds the
-// deletions that belong to add-ons to the delta, and returns the other orphans.
+// prune plans the deletion of the Kubernetes objects and Helm releases that were removed from the
+// inventory (the orphans). It adds the deletions that belong to add-ons to the delta, and returns
+// the remaining orphans.
 //
-// An object that the inventory still has under another ID is not deleted. Only its old record is
-// dropped, after the new step has recorded the object.
+// An object is not deleted if the inventory still has it under another ID. In that case, only the
+// old ID is removed from the state file, after the object's new step has run.
 func (j *addonJudge) prune(orphans []Item) (others []Item) {
 	wanted, seen := j.wantedObjects(), map[StepID]bool{}
 	for _, item := range j.Items {
@@ -115,7 +118,8 @@ func (j *addonJudge) prune(orphans []Item) (others []Item) {
 		}
 		pruned = append(pruned, item)
 	}
-	// Deletions wait for the add-on's own replacements, and for no other add-on.
+	// A deletion waits for the API servers and for the health check of its own add-on, so that the
+	// add-on's new objects are ready first. It does not wait for other add-ons.
 	servers := model.APIServerGates(j.Items)
 	for _, item := range pruned {
 		orphan, _ := item.Step.Resource.(resource.Orphan)
@@ -129,8 +133,11 @@ func (j *addonJudge) prune(orphans []Item) (others []Item) {
 	return others
 }
 
-// isPolicyController reports whether an orphan is an object of kube-router. The hosts' firewall
-// rules wait for these objects. Earlier versions did not record the add-on's name.
+// isPolicyController reports whether an orphan is an object of kube-router, the network policy
+// controller. kube-router's firewall rules on the hosts are removed only after these objects.
+//
+// Earlier versions of kinstall did not record which add-on an object belongs to, so the function
+// also checks the object's name.
 func isPolicyController(orphan resource.Orphan) bool {
 	o, _ := resource.ParseObjectID(orphan.Was)
 	return orphan.Record.Addon == component.PolicyAddon || orphan.Record.Addon == "" && o.Name == "kube-router"
@@ -140,7 +147,8 @@ func (j *addonJudge) postponeDeletion(id resource.ID, why string) {
 	j.Risks = append(j.Risks, Problem{Host: Cluster, Summary: fmt.Sprintf("%s %s was removed from the inventory, but this apply does not delete it: %s", id.Kind(), id.Name(), why)})
 }
 
-// uninstall completes the item that deletes a release. It reports whether the item belongs in the
+// uninstall fills in the details of the item that uninstalls a Helm release, such as the hooks that
+// will run. It returns false if the uninstall is postponed. The item must then be left out of the
 // delta.
 func (j *addonJudge) uninstall(item Item, wanted wantedObjects) bool {
 	id := item.Step.Resource.ID()
@@ -163,12 +171,14 @@ func (j *addonJudge) uninstall(item Item, wanted wantedObjects) bool {
 			o, _ := resource.ParseObjectID(removal.Step.Resource.ID())
 			j.removed = append(j.removed, removal)
 			if step := j.wantedBy(wanted, o.ID()); step != "" && o.Kind != "Namespace" {
-				// If the add-on that takes over the object fails, this release is kept.
+				// Another add-on takes over this object. Wait for that add-on's step, so that this
+				// release stays installed if the step fails.
 				item.Step.After, moved = append(item.Step.After, step), true
 			}
 		}
 		if moved && len(found.Hooks) > 0 {
-			// A delete hook may destroy the application's data.
+			// Skip the release's delete hooks. The application continues to run under another
+			// add-on, and a hook could destroy its data.
 			item.Change.Fields = nil
 			item.Change.Reasons = append(item.Change.Reasons, resource.Reason{Cause: resource.Intent, Text: "its hooks do not run, because the inventory still has some of its objects"})
 		}

@@ -39,9 +39,10 @@ type Observation = model.Observation
 // Observed is the observed state of all hosts and of the cluster's API.
 type Observed = model.Observed
 
-// Item is a step with its change. Callers may set the fields of the step and of the change. The
-// slices and pointers in those fields are shared with the plan, so callers must replace them
-// instead of modifying them.
+// Item is a step together with the change that the step needs.
+//
+// Callers may assign to the fields of the step and of the change. They must not modify the data
+// that a slice or pointer field refers to, because the plan shares that data.
 type Item = model.Item
 
 // Problem is a finding that must be fixed before the plan can be applied.
@@ -53,25 +54,28 @@ type StepID = model.StepID
 // Step is one resource on one host, with its dependencies.
 type Step = model.Step
 
-// AddressRow is one host's line of the address plan.
+// AddressRow holds the addresses and pod subnets that are assigned to one host.
 type AddressRow = model.AddressRow
 
 // Authorities gives Compile access to the pki directory. A CA that does not exist yet has no
 // content.
 type Authorities = component.Authorities
 
-// SSHLogin describes the login to a host, and the sshd restrictions that kinstall found by testing.
+// SSHLogin describes the SSH login to a host. It includes the restrictions of the host's sshd that
+// kinstall detected, such as refused port forwarding.
 type SSHLogin = model.SSHLogin
 
-// SSHSetting is an effective sshd setting and the place where it is set.
+// SSHSetting is a setting that a host's sshd uses, with the location where it is configured.
 type SSHSetting = model.SSHSetting
 
-// Rollout describes, as plain data, the rolling update of a service on a running cluster. The
-// members of a group change one after another. Package rollout makes the decisions.
+// Rollout describes how a service is updated on a running cluster: its rolling update group and its
+// health checks. The instances of a group change one after another. Rollout is only data. Package
+// rollout decides when each instance may change.
 type Rollout = model.Rollout
 
-// Drain holds two configurations of a load balancer: the normal configuration, and a configuration
-// without the member that is being updated.
+// Drain describes how a load balancer stops sending connections to an API server during that
+// server's update. It holds the normal configuration of the load balancer, and a configuration
+// without the API server.
 type Drain = model.Drain
 
 // EtcdClient is the common name in kinstall's own etcd client certificate.
@@ -83,8 +87,8 @@ const APIServerCertificate = layout.APIServerCertificate
 // ManifestDirectory is where the kubelet finds its static pods.
 const ManifestDirectory = layout.ManifestDirectory
 
-// Prerequisite is the reason for a dependency that a component declared and that no ordering rule
-// added.
+// Prerequisite is the reason that is shown for an ordinary dependency between two steps. A
+// component declares such a dependency itself, so there is no ordering rule to name.
 const Prerequisite = order.Prerequisite
 
 // BackupUnit is the base name of the systemd timer and service that take etcd snapshots.
@@ -93,14 +97,14 @@ const BackupUnit = layout.BackupUnit
 // EtcdUnit is the resource ID of etcd's systemd unit.
 const EtcdUnit = layout.EtcdUnit
 
-// EtcdGuardDropIn keeps etcd from starting without its data. It is not an input of the
-// unit, so adding it restarts nothing.
+// EtcdGuardDropIn is the systemd drop-in that prevents etcd from starting when its data is missing.
+// Adding the drop-in does not restart etcd.
 const EtcdGuardDropIn = layout.EtcdGuardDropIn
 
 // KubeletUnit is the name of the kubelet's systemd unit.
 const KubeletUnit = layout.KubeletUnit
 
-// DNSPods names the pods of the cluster DNS.
+// DNSPods selects the pods of the cluster DNS in a fact.KindPods query.
 const DNSPods = component.DNSPods
 
 // KeepalivedUnit is the name of keepalived's systemd unit.
@@ -145,9 +149,11 @@ const (
 	DockerUnit = layout.DockerUnit
 )
 
-// Rendered returns the name under which OperatorFiles lists an add-on's chart. The name is not a
-// path, because two add-ons may have the same chart. Compile uses only the first line of the
-// entry's content, to record in the history whether the chart has changed.
+// Rendered returns the key under which OperatorFiles lists an add-on's rendered chart. The key is
+// not the chart's path, because two add-ons may use the same chart.
+//
+// Compile reads only the first line of the content that it gets for this key. It stores a
+// fingerprint of that line in the apply history, which then shows whether the chart has changed.
 func Rendered(a *inventory.Addon) string {
 	return component.Rendered(a)
 }
@@ -168,29 +174,31 @@ func AddonOf(r resource.Resource) string {
 	return component.AddonOf(r)
 }
 
-// PulledImages returns the images of add-ons that nodes have to pull from a registry. The map
-// contents holds the manifests and the rendered charts. Its keys are the names that ManifestsOf
-// returns.
+// PulledImages returns the images of add-ons that nodes have to pull from a registry. The parameter
+// contents maps each name that ManifestsOf returns to the content of that manifest or rendered
+// chart.
 func PulledImages(inv *inventory.Inventory, contents map[string][]byte) []string {
 	return component.PulledImages(inv, contents)
 }
 
 // ProposeLock returns the desired lock file for an inventory. It keeps the existing entries that
-// the inventory still needs and adds the missing entries. The map digests holds hex SHA-256 digests
-// from checksum files, by release location. A digest that the inventory pins overrides both the
-// lock file and the map.
+// the inventory still needs, and adds the missing entries.
 //
-// If subnets can't be allocated, the existing subnets are kept, and Compile reports the error.
+// The parameter digests maps the location of each download to its SHA-256 (in hex), as read from
+// the official checksum file. If the inventory pins a digest, the pinned digest is used instead.
+//
+// If the pod subnets can't be allocated, the existing subnets are kept, and Compile reports the
+// error.
 func ProposeLock(inv *inventory.Inventory, lock inventory.Lock, digests map[string]string) inventory.Lock {
 	return component.ProposeLock(inv, lock, digests)
 }
 
 // AllocateSubnets assigns a pod subnet to every host that runs containers. A host gets the subnet
-// that the inventory sets, or else the one in the lock file, or else the lowest free one, in order
-// of host names. The order of host blocks does not matter, and adding or removing a host never
-// changes another host's subnet.
+// that the inventory sets for it, or else the subnet in the lock file. The remaining hosts get the
+// lowest free subnets, in the order of their names. The order of host blocks does not matter, and
+// adding or removing a host never changes another host's subnet.
 //
-// A subnet in the lock file that is outside the pod network is ignored. It is an error if two
+// A subnet in the lock file is ignored if it is outside the pod network. It is an error if two
 // subnets overlap, if a subnet in the inventory is outside the pod network, or if there are too few
 // subnets.
 func AllocateSubnets(inv *inventory.Inventory, lock inventory.Lock) (map[string]netip.Prefix, error) {
@@ -215,8 +223,8 @@ func Reached(inv *inventory.Inventory) string {
 	return model.Reached(inv)
 }
 
-// LearntRouteMetric returns the metric of the routes to other hosts' subnets that a network's
-// daemon installs. ok is false if the network has no such daemon.
+// LearntRouteMetric returns the metric of the routes that the pod network's daemon installs. These
+// routes lead to the pod subnets of other hosts. ok is false if the pod network has no such daemon.
 func LearntRouteMetric(inv *inventory.Inventory) (metric int, ok bool) {
 	return model.LearntRouteMetric(inv)
 }
@@ -233,15 +241,15 @@ func OperatorFiles(inv *inventory.Inventory) []string {
 	return component.OperatorFiles(inv)
 }
 
-// PolicyFiles returns the files among OperatorFiles that configure the API servers, and whether
-// each holds secrets.
+// PolicyFiles returns the local files that configure the API servers. They are a subset of
+// OperatorFiles. The map's value is true if the file holds secrets.
 func PolicyFiles(inv *inventory.Inventory) map[string]bool {
 	return component.PolicyFiles(inv)
 }
 
-// CheckPolicies parses the local policy files as the API servers would, and reports every error
-// with its file and line. contents holds the PolicyFiles by path. A file that is not in contents is
-// not checked.
+// CheckPolicies parses the local policy files in the same way as the API servers, and reports every
+// error with its file and line. The parameter contents maps each path of PolicyFiles to the file's
+// content. A file that is missing from the map is not checked.
 func CheckPolicies(inv *inventory.Inventory, contents map[string][]byte) hcl.Diagnostics {
 	return component.CheckPolicies(inv, contents)
 }
@@ -263,9 +271,9 @@ func Releases(inv *inventory.Inventory) []Release {
 	return component.Releases(inv)
 }
 
-// Groups returns an inventory's rolling update groups. Once a group's first member has passed its
-// health check, the group changes one member at a time. For components on workers, the rollout
-// block sets that number.
+// Groups returns the rolling update groups of an inventory. In each group, one host changes first
+// and must pass its health check. The other hosts then change one at a time. For components on
+// workers, the inventory's rollout block sets how many hosts change at a time.
 func Groups(inv *inventory.Inventory) []rollout.Group {
 	return component.Groups(inv)
 }
@@ -275,19 +283,20 @@ func GroupTitle(name string) string {
 	return component.GroupTitle(name)
 }
 
-// ProgramTitle returns the name of the component that a group's members run. After a failure, no
-// instance of that component is changed, in any group.
+// ProgramTitle returns the name of the component that a rolling update group changes. Several
+// groups may change the same component. If an update fails in one of these groups, all of them
+// stop.
 func ProgramTitle(name string) string {
 	return component.ProgramTitle(name)
 }
 
-// ControlPlane returns the hosts that record cluster-wide resources: the control-plane nodes or,
-// without Kubernetes, the etcd members.
+// ControlPlane returns the hosts whose state files record the cluster-wide resources. These are the
+// control-plane nodes. In an inventory without Kubernetes, they are the etcd members.
 func ControlPlane(inv *inventory.Inventory) []*inventory.Host {
 	return model.ControlPlane(inv)
 }
 
-// NewStepID joins a host and a resource.
+// NewStepID returns the ID of the step that manages a resource on a host.
 func NewStepID(host string, id resource.ID) StepID {
 	return model.NewStepID(host, id)
 }

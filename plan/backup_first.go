@@ -14,11 +14,12 @@ import (
 	"github.com/kinstall/kinstall/templates"
 )
 
-// backupFirst adds a snapshot of etcd before an upgrade, a rotation or a change of etcd's members.
-// If no snapshot can be taken, the plan shows a warning and continues, because the change may be
-// what repairs etcd.
+// backupFirst adds a step that takes an etcd snapshot before an upgrade, a key rotation or a change
+// of etcd's members. If no snapshot can be taken, it only adds a warning. The apply must stay
+// possible, because the change may be needed to repair etcd.
 //
-// backupFirst runs after postpone, so that no snapshot is taken for a postponed change.
+// Call backupFirst after Delta.postpone, so that no snapshot is taken for a change that this apply
+// does not make.
 func (d *Delta) backupFirst() {
 	inv := d.Plan.Inventory
 	label, change := d.riskyChange()
@@ -36,8 +37,9 @@ func (d *Delta) backupFirst() {
 	snapshot := &Step{Host: host, Resource: backup, Block: model.BlockBackup}
 	items := d.byStep()
 	for _, needed := range []resource.Resource{resource.Directory{Path: backup.Directory}, resource.Certificate{Path: layout.EtcdBackupCert}} {
-		// On a host that loses the etcd role, the directory and the certificate are orphans and are
-		// removed last.
+		// Wait only for the resources that the host keeps. If the host loses the etcd role, this
+		// apply deletes the directory and the certificate at the end, and the snapshot must not
+		// wait for that.
 		if id := NewStepID(host, needed.ID()); items[id] != nil && d.Plan.index().Has(host, needed.ID()) {
 			snapshot.After = model.SortedIDs(append(snapshot.After, id))
 		}
@@ -46,9 +48,9 @@ func (d *Delta) backupFirst() {
 	d.reorder(func(g *order.Graph) { g.AddSnapshot(Item{Step: snapshot, Change: &created}) })
 }
 
-// riskyChange describes the change that needs a snapshot. The result label goes into the file name,
-// and the result text goes into messages. Both are "" if the delta has no such change. All applies
-// of one change get the same label.
+// riskyChange finds a change in the delta that needs an etcd snapshot first. It returns a label for
+// the snapshot's file name, and a description for messages. Both are "" if there is no such change.
+// If a change takes several applies, each apply gets the same label.
 func (d *Delta) riskyChange() (label, text string) {
 	var upgrades, encrypts, members bool
 	var rotated string
@@ -66,7 +68,7 @@ func (d *Delta) riskyChange() (label, text string) {
 			if r.Stage != "" {
 				rotated = r.Name
 			}
-		case resource.AuthorityFile: // also detects an interrupted rotation stage
+		case resource.AuthorityFile: // a CA file that is replaced on a host also means a rotation, possibly an interrupted one
 			record, _ := d.Observed.Facts(item.Step.Host).Host.State.Record(string(r.ID()))
 			if written := record.Files[r.Path]; updated && written != "" && written != r.SHA256 && r.Part != resource.PartVRRPPassword && slices.Contains(AuthorityNames(), r.Authority) {
 				rotated = r.Authority
@@ -93,8 +95,9 @@ func (d *Delta) riskyChange() (label, text string) {
 	return "", ""
 }
 
-// backupHost chooses the member that takes the snapshot, or says why none can. It does not
-// prefer the leader: a saved plan must stay valid after an election.
+// backupHost chooses the etcd host that takes the snapshot. If there is none, host is "" and
+// whyNone gives the reason. The etcd leader gets no preference, because a leader election would
+// then change the choice and invalidate a saved plan.
 func (d *Delta) backupHost() (host, whyNone string) {
 	inv := d.Plan.Inventory
 	if !inv.Backup.Enabled {
@@ -105,7 +108,7 @@ func (d *Delta) backupHost() (host, whyNone string) {
 		return "", "etcd has no quorum"
 	}
 	certificate := resource.Certificate{Path: layout.EtcdBackupCert}.ID()
-	leaving := "" // fallback: a member that is losing the etcd role
+	leaving := "" // an etcd member that this apply removes; used only if no other member can take the snapshot
 	for _, m := range found.Members {
 		o, planned := d.Observed.Hosts[m.Name]
 		switch {

@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// backupQuery names the query for a member's newest snapshot.
+// backupQuery names the query that finds the newest snapshot on an etcd host.
 const backupQuery = "backups"
 
 // newestBackup prints the name and size of the newest snapshot in a directory. Snapshot names sort
@@ -22,7 +22,8 @@ for name in etcd-[0-9]*Z-r[0-9]*.db; do newest=$name; done
 stat -c '%n %s' -- "$newest"
 `
 
-// backupQueries ask an etcd member for its newest snapshot and the result of its last backup.
+// backupQueries returns the queries for an etcd host's newest snapshot and for the result of its
+// last backup.
 func backupQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 	if !component.OnBackedUp(inv, h) {
 		return nil
@@ -39,7 +40,8 @@ type Backup struct {
 	Size  int64 // in bytes
 }
 
-// NewestBackup returns a member's newest snapshot, or false if it has none.
+// NewestBackup returns the newest snapshot in the facts of an etcd host, or false if the host has
+// no snapshot.
 func NewestBackup(member fact.Set) (Backup, bool) {
 	lines, _ := member.Condition(backupQuery)
 	name, bytes, _ := strings.Cut(strings.Join(lines, ""), " ")
@@ -49,15 +51,16 @@ func NewestBackup(member fact.Set) (Backup, bool) {
 	return Backup{when, size}, err == nil && badSize == nil && size >= 0
 }
 
-// BackupTrouble returns why a member's last snapshot could not be taken or copied off the host, or
-// "" if it succeeded.
+// BackupTrouble returns why the last snapshot on an etcd host could not be taken or copied off the
+// host. It returns "" if the last backup succeeded.
 func BackupTrouble(member fact.Set) string {
 	unit, _ := member.Unit(layout.BackupService)
 	return unit.Trouble()
 }
 
 // MemberSince returns when a host became an etcd member, or the zero time if that is unknown. It
-// uses the bootstrap file, which is written before etcd first starts and never changes.
+// uses the modification time of etcd's bootstrap file, which is written before etcd first starts
+// and never changes.
 func MemberSince(host fact.Set) time.Time {
 	found, _ := host.File(layout.BootstrapFile)
 	return found.MTime

@@ -70,7 +70,8 @@ func changesOfType[R resource.Resource](d *Delta) func(func(Item, R) bool) {
 	}
 }
 
-// firstNames lists a few names and counts the rest. The plan's details have all of them.
+// firstNames joins the first few names for a message, and adds "and N more" for the rest. The
+// detailed plan lists all names.
 func firstNames(names []string) string {
 	const most = 8
 	if len(names) > most {
@@ -79,8 +80,8 @@ func firstNames(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// destructiveFor returns one change whose summary names all subjects. It returns nil if there are
-// no subjects.
+// destructiveFor returns one DestructiveChange. Its summary is the format string with the list of
+// subjects, such as host names, in place of %s. It returns nil if there are no subjects.
 func destructiveFor(subjects []string, impact Impact, format, hint string) []DestructiveChange {
 	if len(subjects) == 0 {
 		return nil
@@ -92,7 +93,7 @@ func (d *Delta) disruptiveSettings() []DestructiveChange {
 	var all []DestructiveChange
 	for _, c := range d.Disruptions {
 		if c.Impact == ImpactHostRemoval && len(d.removedHosts()) > 0 {
-			continue // already listed
+			continue // removedHosts already reports this change
 		}
 		summary := c.Summary
 		if c.Host != Cluster {
@@ -161,9 +162,9 @@ func (d *Delta) deletedObjects() []DestructiveChange {
 		destructiveFor(secrets, ImpactCredentials, "the chart generates new values for %s", "to keep the current ones, set them in the add-on's values"))
 }
 
-// holdsData reports whether deleting an object can lose data that the object's manifest does not
-// recreate. This is true for every custom resource, because its controller may also delete a
-// database.
+// holdsData reports whether deleting a Kubernetes object can lose data that applying its manifest
+// again would not bring back. Every custom resource counts, because its controller may react to the
+// deletion by deleting a database.
 func holdsData(group, kind, name string) bool {
 	switch kind {
 	case "Namespace", "CustomResourceDefinition", "PersistentVolume", "PersistentVolumeClaim", "StatefulSet", "VolumeSnapshot", "VolumeSnapshotContent":
@@ -216,8 +217,8 @@ func drainedNode(item Item) string {
 	return ""
 }
 
-// shortenedRetention reports lowered limits on how many old files hosts keep. The previous limits
-// are known only from the history.
+// shortenedRetention reports settings that now keep fewer etcd snapshots or audit logs, because the
+// hosts then delete their oldest files. It reads the previous values from the apply history.
 func (d *Delta) shortenedRetention() []DestructiveChange {
 	var all []DestructiveChange
 	applied := d.storedHistory().log.Settings
@@ -230,9 +231,11 @@ func (d *Delta) shortenedRetention() []DestructiveChange {
 	return all
 }
 
-// decryptedResources reports resources that will be stored unencrypted. It compares the API
-// servers' keys with the inventory. It does not use the planned steps, because a problem such as a
-// missing key file suppresses those steps.
+// decryptedResources reports the API resources, such as Secrets, that are encrypted in etcd now and
+// will be stored unencrypted.
+//
+// It compares the API servers' keys with the inventory instead of reading the planned steps. Those
+// steps are left out of the delta if there is a problem, such as a missing key file.
 func (d *Delta) decryptedResources() []DestructiveChange {
 	if d.Plan.Dismantles() {
 		return nil
@@ -253,7 +256,7 @@ func (d *Delta) decryptedResources() []DestructiveChange {
 // removedHosts reports the hosts that are removed from the cluster, and the hosts that lose a role.
 func (d *Delta) removedHosts() []DestructiveChange {
 	if d.Plan.Dismantles() {
-		return nil // see resetHosts
+		return nil // resetHosts reports the uninstall
 	}
 	var hosts, nodes, controlPlane, members []string
 	for _, l := range d.Leaving {

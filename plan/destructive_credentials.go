@@ -14,7 +14,9 @@ import (
 	"github.com/kinstall/kinstall/templates"
 )
 
-// retiredKeys reports the last stage of a rotation, and shared secrets that are overwritten.
+// retiredKeys reports credentials that stop working because a key is replaced. This happens in the
+// last stage of a rotation, which drops the old CA or signing key, and when a shared secret on the
+// hosts is overwritten.
 func (d *Delta) retiredKeys() []DestructiveChange {
 	var all []DestructiveChange
 	for _, ca := range changesOfType[resource.Authority](d) {
@@ -81,8 +83,9 @@ func (d *Delta) removedLogins() []DestructiveChange {
 		destructiveFor(users, ImpactCredentials, "etcd users are deleted: %s", ""))
 }
 
-// limitsAnonymousOnly recognizes, by its digest, the authentication configuration that kinstall
-// writes when there is no identity provider.
+// limitsAnonymousOnly reports whether a digest belongs to the authentication configuration that
+// kinstall writes when there is no identity provider. That configuration only limits anonymous
+// requests, so removing it invalidates no tokens.
 func limitsAnonymousOnly(sha256 string) bool {
 	return slices.ContainsFunc([]string{component.AuthenticationBeta, apiserverv1.SchemeGroupVersion.String()}, func(version string) bool {
 		return sha256 == resource.SHA256(templates.New().Render(layout.AuthenticationFile[1:], map[string]any{"Version": version, "Paths": hardening.HealthPaths()}))

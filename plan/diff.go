@@ -38,16 +38,16 @@ type Delta struct {
 	Upgrade *Upgrade
 	// Leaving lists the hosts that are being removed.
 	Leaving []Departure
-	// Turns are the steps of the rolling updates, one for each member.
+	// Turns lists the rolling updates. Each Turn updates one service on one host.
 	Turns []Turn
 
 	restores    []resource.EtcdRestore   // one for each etcd member; nil without a restore
 	members     []membership.Change      // changes of etcd's member list
 	keys        []keyring.Change         // changes of the encryption keys
 	objects     map[StepID]fact.Object   // see ObservedObject
-	regenerated []StepID                 // Secrets whose generated values an upgrade replaces
+	regenerated []StepID                 // Secrets for which a chart upgrade generates new values
 	edges       map[StepID][]order.Edges // the edges that ordering rules added, keyed by the step that waits
-	keyRecord   keyset.Record            // the control-plane nodes' current record of the cluster's keys
+	keyRecord   keyset.Record            // the fingerprints of the cluster's keys, as the control-plane nodes have recorded them
 }
 
 // Diff compares the plan with the observed state.
@@ -88,7 +88,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	delta.replaceAPIServersWithKubelets()
 	delta.Turns = delta.turns()
 	delta.checkExternalNetwork()
-	delta.checkSettings(observed.Cluster) // not delta.Observed, which has no cluster facts during a restore
+	delta.checkSettings(observed.Cluster) // pass the original facts, because newDelta removes the cluster's facts from delta.Observed for a restore
 	delta.postpone()
 	delta.backupFirst()
 	delta.refuseWrongMachines()
@@ -107,9 +107,12 @@ func (p *Plan) newDelta(observed Observed, shared fact.State) *Delta {
 	return d
 }
 
-// findOrphans returns the deletions of recorded resources that the plan no longer has. Resources
-// that carry pod traffic are returned separately. The parameter expanded lists the objects of Helm
-// releases.
+// findOrphans returns the steps that delete orphans. An orphan is a resource that a state file
+// lists and that the plan no longer has. The first result holds the orphans that carry pod traffic,
+// and the second result holds the rest.
+//
+// The parameter expanded lists the objects of Helm releases. They are not orphans, although the
+// plan has no steps for them.
 func (d *Delta) findOrphans(shared fact.State, expanded map[resource.ID]bool) (network, other []Item) {
 	p, observed := d.Plan, d.Observed
 	wanted := map[resource.ID]bool{} // reused for each host
@@ -124,8 +127,9 @@ func (d *Delta) findOrphans(shared fact.State, expanded map[resource.ID]bool) (n
 		}
 		for _, item := range model.Orphans(host, state, func(id resource.ID) bool { return !wanted[id] && counts(id) }) {
 			if was := item.Step.Resource.ID(); was.Kind() == resource.KindRoute && routes.Table != nil && routes.Leads(was.Name()) {
-				// An older version recorded each route separately. The route stays as part of
-				// StaticRoutes, and only its record is dropped.
+				// Earlier versions of kinstall listed each route separately in the state file. The
+				// resource StaticRoutes now covers this route. Keep the route on the host, and
+				// remove only its old entry from the state file.
 				item.Change = &resource.Change{Action: resource.NoOp}
 				other = append(other, item)
 			} else if model.CarriesPods(item.Step.Resource.ID()) {
@@ -140,11 +144,12 @@ func (d *Delta) findOrphans(shared fact.State, expanded map[resource.ID]bool) (n
 			continue
 		}
 		collect(host, observed.Hosts[host].Facts.Host.State, func(id resource.ID) bool {
-			return !model.RecordedOnControlPlane(id) && (!p.limited || !madeByDaemonSet(id, shared)) // the DaemonSet keeps running for the excluded hosts
+			return !model.RecordedOnControlPlane(id) && (!p.limited || !madeByDaemonSet(id, shared)) // with -limit, a DaemonSet is not deleted, so the resources that it created must stay too
 		})
 	}
 	if !p.limited { // excluded hosts may still use cluster-wide resources
-		// A Node object is deleted with its host, by the rule remove-hosts.
+		// Skip Node objects. The ordering rule remove-hosts deletes a Node object when it removes
+		// the node's host.
 		collect(Cluster, shared, func(id resource.ID) bool {
 			return model.IsClusterWide(id) && id.Kind() != resource.KindNode && !expanded[id]
 		})
@@ -152,8 +157,9 @@ func (d *Delta) findOrphans(shared fact.State, expanded map[resource.ID]bool) (n
 	return network, other
 }
 
-// madeByDaemonSet reports whether one of kinstall's DaemonSets created a resource on a host,
-// according to the control-plane nodes' records.
+// madeByDaemonSet reports whether a resource on a host was created by one of the DaemonSets that
+// kinstall deploys. The parameter shared is the cluster-wide state that the control-plane nodes
+// store.
 func madeByDaemonSet(id resource.ID, shared fact.State) bool {
 	_, flannel := shared.Record(string(layout.FlannelDaemonSet))
 	return id.Kind() == resource.KindPolicyRules || flannel && model.CarriesPods(id) && model.Describe(id).Remade
@@ -192,7 +198,7 @@ func (d *Delta) diffSteps() {
 func (d *Delta) diffStep(planned Step, found fact.Set) (Item, error) {
 	step, facts := d.adjustForMembership(planned, found)
 	if o, ok := step.Resource.(resource.Object); ok && o.Addon {
-		o.Conditional = true // a refusal blocks only its add-on; see addonJudge.checkRefusal
+		o.Conditional = true // if the API server rejects the object, only its add-on is blocked; see addonJudge.checkRefusal
 		step.Resource = o
 	}
 	if c, ok := step.Resource.(resource.PKICopy); ok {
@@ -210,18 +216,20 @@ func (d *Delta) diffStep(planned Step, found fact.Set) (Item, error) {
 		change.Record = d.Plan.remember(host.Name, d.Observed)
 	}
 	if known, ok := facts.Host.State.Record(string(step.Resource.ID())); ok && known.Equal(change.Record) {
-		change.Record = known // reuse the observed record instead of keeping a copy
+		change.Record = known // the two records are equal, so share one of them to save memory
 	}
 	return Item{Step: &step, Change: &change}, nil
 }
 
-// activateGates enables each gate (health check) that depends on a change.
+// activateGates marks the gates (health checks) that must run during apply. A gate runs if one of
+// the steps that it waits for has a change.
 func (d *Delta) activateGates() {
 	changed := map[StepID]bool{}
 	for i := range d.Items {
 		item := &d.Items[i]
 		if _, isGate := item.Step.Resource.(resource.Gate); isGate {
-			// An upgrade checks etcd before it changes an API server. A restore runs all gates.
+			// There are two exceptions. A restore runs all gates. An upgrade always runs etcd's
+			// gate, so that etcd is checked before any API server changes.
 			if d.Plan.restores != nil || d.Upgrade != nil && item.Step.Resource.ID() == layout.EtcdGateID || slices.ContainsFunc(item.Step.After, func(before StepID) bool { return changed[before] }) {
 				item.Change.Action = resource.Wait
 			}

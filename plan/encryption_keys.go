@@ -14,8 +14,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// encryptionQueries returns the queries for the encryption keys of a control-plane node's API
-// server. They are needed even if the inventory no longer enables encryption.
+// encryptionQueries returns the queries that read the API server's encryption keys on a
+// control-plane node. They are needed even if the inventory no longer enables encryption, because
+// the API server may still use keys.
 func encryptionQueries(h inventory.Host) []fact.Query {
 	if !h.Has(inventory.RoleMaster) {
 		return nil
@@ -23,9 +24,9 @@ func encryptionQueries(h inventory.Host) []fact.Query {
 	return resource.EncryptionConfig{Path: layout.EncryptionFile}.Queries()
 }
 
-// StoredQueries returns the queries that find out which keys encrypt the objects in etcd. Every
-// plan needs the answer, because the API servers may be unable to read etcd's data after the data
-// was replaced.
+// StoredQueries returns the queries that find out which keys encrypt the objects in etcd. They are
+// needed even if the inventory's keys don't change: someone may have replaced etcd's data with data
+// that the API servers can't decrypt.
 func (p *Plan) StoredQueries(observed Observed) []fact.Query {
 	holders, _ := p.keyholders(observed)
 	unknown := func(string) (fact.Stored, bool) { return fact.Stored{}, false }
@@ -82,7 +83,7 @@ func keyChanges(p *Plan, observed Observed) ([]keyring.Change, []Problem) {
 	if len(problems) == 0 {
 		problems = p.lostKeys(holders, changes)
 	}
-	if len(problems) == 0 { // a problem with a key file is the cause, so report only that problem
+	if len(problems) == 0 { // report unreadable data only if the key files have no problem, because such a problem would be the cause
 		problems = unreadable
 	}
 	if len(changes) > 0 {
@@ -100,7 +101,7 @@ func keyChanges(p *Plan, observed Observed) ([]keyring.Change, []Problem) {
 func (p *Plan) lostKeys(holders []keyring.Holder, changes []keyring.Change) []Problem {
 	var problems []Problem
 	var all []resource.StorageKey
-	user := map[resource.StorageKey]string{} // a host that uses the key; the map key includes the fingerprint
+	user := map[resource.StorageKey]string{} // maps each key to a host that uses it; keys with the same name and different fingerprints are separate entries
 	missing := len(holders) > 0
 	for _, h := range holders {
 		missing = missing && h.Runs && !h.Exists
@@ -134,8 +135,8 @@ func (p *Plan) lostKeys(holders []keyring.Holder, changes []keyring.Change) []Pr
 	return problems
 }
 
-// duplicateKMSProblems reports a KMS plugin that would appear in different key lists, which API servers
-// reject.
+// duplicateKMSProblems reports a problem if a key change would put one KMS plugin into two
+// different key lists of the encryption configuration. API servers reject such a configuration.
 func duplicateKMSProblems(changes []keyring.Change) []Problem {
 	for _, c := range changes {
 		for _, key := range c.After.Keys() {
@@ -154,7 +155,8 @@ func duplicateKMSProblems(changes []keyring.Change) []Problem {
 	return nil
 }
 
-// withoutKeys reports API servers that -limit excludes from a key change.
+// withoutKeys returns a problem for each control-plane node that -limit excludes. Call it when the
+// encryption keys change, because every API server needs the new keys.
 func (p *Plan) withoutKeys() []Problem {
 	var problems []Problem
 	for _, host := range p.Elsewhere(inventory.RoleMaster) {

@@ -11,15 +11,15 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// The data in etcd, or in a backup, may need encryption keys that the inventory no longer names. If
-// pki.dir has those keys, the API servers use them until the objects are re-encrypted. Otherwise
-// the plan is refused.
+// The data in etcd, or in a backup, may be encrypted with keys that the inventory no longer names.
+// If the pki directory has those keys, the API servers use them until the objects are re-encrypted.
+// Otherwise the plan reports a problem.
 
 // encryptableResources are the resources that the encryption block can name.
 var encryptableResources = []string{inventory.ResourceConfigMaps, inventory.ResourceSecrets}
 
-// storedKeys returns, by resource, the keys that etcd's data needs. For a restore, it returns the
-// keys that the backup needs.
+// storedKeys returns the keys that are needed to decrypt etcd's data, by API resource. For a
+// restore, it returns the keys that are needed to decrypt the backup.
 func (p *Plan) storedKeys(holders []keyring.Holder, observed Observed) (resource.Keyring, []Problem) {
 	if len(holders) == 0 { // no API server's keys are known
 		return nil, nil
@@ -44,8 +44,9 @@ func (p *Plan) storedKeys(holders []keyring.Holder, observed Observed) (resource
 			stored := resource.KeyOf([]byte(prefix))
 			key, ok := p.findKey(stored, holders)
 			if key != resource.InTheClear() && !anyHolds(holders, key) {
-				// API servers get keys only if the inventory has an encryption block. A newly
-				// generated key can't decrypt the data.
+				// No API server has this key yet. kinstall can add the key only if the inventory
+				// has an encryption block. The key must also be a KMS key or already exist, because
+				// a newly generated key can't decrypt existing data.
 				ok = ok && len(p.keyring) > 0 && (key.KMS() || key.Fingerprint != "")
 			}
 			if !ok {
@@ -88,8 +89,9 @@ func (p *Plan) backupKeys(holders []keyring.Holder) (resource.Keyring, []Problem
 	return needed, problems
 }
 
-// findKey looks up the full key in the inventory, the API servers' configuration or pki.dir. Stored
-// data reveals only the key's provider and name.
+// findKey returns the complete key that encrypted some stored data. The data itself contains only
+// the key's provider and name. findKey looks for that provider and name in the inventory, then in
+// the API servers' configuration, and then in the pki directory.
 func (p *Plan) findKey(stored resource.StorageKey, holders []keyring.Holder) (resource.StorageKey, bool) {
 	known := append(p.keyring.Keys(), resource.InTheClear())
 	for _, h := range holders {
@@ -128,7 +130,8 @@ func (p *Plan) copyKeyHint(key resource.StorageKey) string {
 	return fmt.Sprintf("copy the original key to %s (`kinstall restore -unpack DIR %s` extracts the keys of a file that `kinstall backup` wrote)", component.EncryptionKeyName(p.Inventory, key.Name), backup)
 }
 
-// replaceKeyHint says how to replace a key file with the original key of that name.
+// replaceKeyHint returns advice for a key file that has the same name as a backup's key but
+// different content. It explains how to replace the file with the backup's key.
 func (p *Plan) replaceKeyHint(key resource.StorageKey, holders []keyring.Holder) string {
 	hint := "move that file to a safe place, because newer backups need it, and " + p.copyKeyHint(key)
 	if anyHolds(holders, key) {

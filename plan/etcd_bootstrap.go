@@ -38,9 +38,11 @@ func withoutEtcd(facts fact.Set) fact.Set {
 	return facts.With(fact.Key{Kind: fact.KindUnit, Name: layout.EtcdService}, fact.Unit{LoadState: unit.LoadState, ActiveState: "inactive", UnitFileState: unit.UnitFileState})
 }
 
-// bootstrap returns the step for a host's BootstrapFile. A joining host gets the member list as it
-// will be when its etcd starts, because etcd rejects a list that differs. A host that has data
-// never reads the file again, so its file is left unchanged.
+// bootstrap adjusts the step for etcd's bootstrap file, which holds the initial member list.
+//
+// A host that joins etcd gets the member list as it will be when that host's etcd starts, because
+// etcd rejects any other list. On a host that already has etcd data, the file is left unchanged,
+// because etcd no longer uses the list.
 func (d *Delta) bootstrap(step Step, facts fact.Set) (Step, fact.Set) {
 	file, ok := step.Resource.(resource.File)
 	found, err := facts.File(layout.BootstrapFile)
@@ -50,7 +52,7 @@ func (d *Delta) bootstrap(step Step, facts fact.Set) (Step, fact.Set) {
 	content := []byte(nil)
 	if joins := model.MemberChange(d.members, membership.StartMember, step.Host); joins != nil {
 		content = templates.New().Render(layout.BootstrapFile[1:], component.BootstrapFlags(d.Plan.Inventory, initialCluster(joins.List), "existing"))
-		if found.SHA256 == file.Digest() { // the content was not fetched because the digest matched
+		if found.SHA256 == file.Digest() { // the host sends no content for a file that matches the plan, so use the planned content
 			found.Content, found.HasContent = []byte(file.Content), true
 		} else if found.SHA256 == resource.SHA256(content) {
 			found.Content, found.HasContent = nil, false
@@ -80,8 +82,8 @@ func initialCluster(list resource.EtcdList) string {
 	return strings.Join(all, ",")
 }
 
-// MovesInEtcd reports whether a host's member is joining or leaving etcd. Such a member may be
-// absent from the list, a learner or a voter.
+// MovesInEtcd reports whether the delta adds a host to etcd or removes the host from etcd. During
+// the apply, etcd may therefore list the host as a learner, as a voter, or not at all.
 func (d *Delta) MovesInEtcd(host string) bool {
 	return slices.ContainsFunc(d.members, func(c membership.Change) bool { return c.Host == host && c.Host != "" })
 }

@@ -15,9 +15,10 @@ import (
 var damagedData = regexp.MustCompile(`(?i)tocommit|raft log|bbolt|freepages|freelist|page\b|invalid database|checksum|crc mismatch|wal(?:pb)?:|` +
 	`snapshot file|snap\.db|recover v3 backend|corrupt|data inconsistency|already been bootstrapped`)
 
-// EtcdCrashHint returns advice for an etcd member that crashes with this log. The advice is to
-// replace the member if the other members have a quorum, and otherwise to restore etcd. It returns
-// "" if the log has no crash line or points to another cause, such as a bad flag.
+// EtcdCrashHint returns advice for an etcd member that crashed with the given log. If the other
+// members have a quorum, the advice is to replace the member. Otherwise the advice is to restore
+// etcd. It returns "" if the log shows no crash, or shows a cause other than damaged data, such as
+// a bad flag.
 func (d *Delta) EtcdCrashHint(host, log string) string {
 	inv, facts := d.Plan.Inventory, d.Observed.Facts(host)
 	line := fact.CrashLine(log)
@@ -38,8 +39,8 @@ func (d *Delta) EtcdCrashHint(host, log string) string {
 		quoted(layout.MemberDirectory(inv)), host, quoted(inv.Path))
 }
 
-// quorumWithout reports whether a majority of etcd's voting members are healthy and have
-// their data, not counting the member on a host.
+// quorumWithout reports whether etcd has a quorum without the given host. It counts only the voting
+// members that are healthy and have their data.
 func (d *Delta) quorumWithout(host string) bool {
 	found, err := d.Observed.Cluster.EtcdMembers()
 	if err != nil || !found.Quorum {
@@ -58,8 +59,9 @@ func (d *Delta) quorumWithout(host string) bool {
 	return 2*healthy > voters
 }
 
-// noQuorumHint says how to recover when the broken members can't be replaced. It prefers the data
-// of the remaining members, which is newer than any snapshot.
+// noQuorumHint returns advice on how to recover etcd when there is no quorum, so that the broken
+// members can't be replaced. The advice prefers the data of an intact member to a snapshot, because
+// that data is newer.
 func (d *Delta) noQuorumHint(broken []string) string {
 	inv := d.Plan.Inventory
 	members := inv.With(inventory.RoleEtcd)

@@ -16,9 +16,10 @@ import (
 
 const etcdDataQuery = "etcd-data"
 
-// etcdDataScript prints "no-wal" if the member has no write-ahead log, and "moved PATH" for
-// each renamed copy of member/ or of the data directory, most recently written first. It
-// skips the data of members that were replaced or restored.
+// etcdDataScript inspects etcd's data directory ($1). It prints "no-wal" if there is no write-ahead
+// log. It then prints "moved PATH" for each renamed copy of the data directory or of its member/
+// subdirectory, newest first. It skips the old data that is set aside when a member is replaced or
+// restored.
 const etcdDataScript = `has_wal() { for file in "$1"/wal/*.wal; do [ -e "$file" ]; return; done; }
 has_wal "$1/member" || echo no-wal
 data=$1
@@ -30,7 +31,7 @@ done
 [ $# = 0 ] || ls -t -- "$@" | sed 's|/wal/[^/]*$||; s|^|moved |' | uniq
 `
 
-// etcdDataQueries returns the queries for a member's data and the history of its snapshots.
+// etcdDataQueries returns the queries that inspect an etcd host's data directory and its snapshots.
 func etcdDataQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 	if !h.Has(inventory.RoleEtcd) {
 		return nil
@@ -49,13 +50,15 @@ func lacksLog(inv *inventory.Inventory, facts fact.Set) bool {
 	return LacksData(inv, facts) || slices.Contains(lines, "no-wal")
 }
 
-// hasHeldData reports whether the member on a host has ever passed its health check.
+// hasHeldData reports whether etcd on a host has ever passed its health check. If so, the host has
+// had etcd data.
 func hasHeldData(facts fact.Set) bool {
 	record, _ := facts.Host.State.Record(EtcdUnit)
 	return record.Inputs != nil && !record.Unproven
 }
 
-// addsEtcdHost reports whether the plan adds a member on a host that has none.
+// addsEtcdHost reports whether the plan starts a new etcd member on a host whose state file does
+// not list etcd yet.
 func (d *Delta) addsEtcdHost(host string) bool {
 	return model.MemberChange(d.members, membership.StartMember, host) != nil && d.Observed.Facts(host).Host.State.Resources[EtcdUnit] == nil
 }
@@ -86,8 +89,8 @@ func (d *Delta) missingEtcdData() []Problem {
 	for _, h := range histories(inv, d.Observed) {
 		snapshots = append(snapshots, h.host)
 	}
-	// A host whose operating system was reinstalled has no record of its member. Snapshots show
-	// that there was a cluster.
+	// After the operating system is reinstalled, a host's state file no longer shows that the host
+	// was an etcd member. Existing snapshots still prove that there was a cluster.
 	if _, err := d.Observed.Cluster.EtcdMembers(); err != nil && len(snapshots) > 0 {
 		if len(lost) == 0 && len(empty) == len(members) {
 			return []Problem{{Host: Cluster, Summary: fmt.Sprintf("no etcd member has data, but there are snapshots of an earlier cluster on %s", model.Enumerate(snapshots)),
@@ -143,8 +146,10 @@ func (d *Delta) prepareEtcdStart(item Item) {
 	}
 	inv, host := d.Plan.Inventory, item.Step.Host
 	facts := d.Observed.Facts(host)
-	// A restore abandons the snapshot history on purpose. A host that rejoins etcd may have been
-	// absent during such a restore.
+	// A restore makes etcd older than the existing snapshots on purpose. Mark those snapshots as an
+	// earlier history, so that they are not reported as lost data. Do the same for a host that
+	// rejoins etcd with snapshots that don't match the database, because the host may have missed a
+	// restore.
 	abandons := d.Plan.restores != nil
 	for _, h := range histories(inv, d.Observed) {
 		if why, _ := h.divergence(d.Observed.Cluster); h.host == host && (abandons || why != "" && d.addsEtcdHost(host)) {
@@ -164,7 +169,7 @@ func (d *Delta) prepareEtcdStart(item Item) {
 // protectEtcdData adds the problems and hints about etcd's data. It also allows new members to
 // start without data.
 func (d *Delta) protectEtcdData() {
-	d.Problems = append(d.EtcdDataProblems(), d.Problems...) // listed first because they cause other problems
+	d.Problems = append(d.EtcdDataProblems(), d.Problems...) // list the problems with etcd's data first, because they cause other problems
 	if found, err := d.Observed.Cluster.EtcdMembers(); err == nil && found.Quorum && d.EtcdHistoryUnchecked() {
 		d.Risks = append(d.Risks, Problem{Host: Cluster, Summary: "etcd's database could not be compared with its snapshots", Hint: "plan again; `journalctl -u etcd` on the members shows why etcd did not answer a read"})
 	}

@@ -14,21 +14,25 @@ import (
 	"github.com/kinstall/kinstall/templates"
 )
 
-// The cluster ID and the revision can't prove that a database contains a snapshot's data:
-// an empty cluster gets the same ID, and its revision catches up. backup.sh therefore
-// increments a counter in etcd for each snapshot, and records it beside the snapshots in
-// the file .history. A database with a lower counter was emptied or rolled back.
+// kinstall detects lost etcd data by comparing the database with the hosts' snapshots. Comparing
+// the cluster ID and the revision is not enough: a cluster that starts again without data gets the
+// same ID, and later reaches the same revision.
 //
-// Snapshots that are listed in the file .earlier-history belong to a history that was
-// abandoned on purpose. They are neither compared with the database nor deleted.
+// For each snapshot, backup.sh therefore increments a counter in etcd. It also writes the counter
+// to the file .history, next to the snapshots. If the counter in etcd is lower than the counter in
+// the file, the database was emptied or rolled back.
+//
+// The file .earlier-history lists the snapshots from before an intended rollback, such as a
+// restore. These snapshots are neither compared with the database nor deleted.
 const (
 	counterPrefix = "/kinstall/snapshots/" // followed by a member ID in decimal
 	historyQuery  = "etcd-history"
 )
 
-// historyScript prints "snapshot NAME" for the snapshot with the highest revision in the current
-// history. Then it prints "counter CLUSTER MEMBER COUNT". backup.sh writes in the opposite order:
-// first the counter, then the snapshot.
+// historyScript prints "snapshot NAME" for the snapshot with the highest revision, ignoring the
+// snapshots in .earlier-history. It then prints "counter CLUSTER MEMBER COUNT" from .history.
+// backup.sh writes the counter first and the snapshot second, and this script reads them in the
+// opposite order.
 const historyScript = `cd -- "$1" || exit
 printf '%s\n' etcd-[0-9]*Z-r[0-9]*.db | grep -v -F '*' |
 	if [ -s .earlier-history ]; then grep -v -x -F -f .earlier-history; else cat; fi |
@@ -39,18 +43,18 @@ sed 's/^/counter /' .history
 // snapshotName matches the file names that backup.sh creates, and captures the revision.
 var snapshotName = regexp.MustCompile(`^etcd-\d{8}T\d{6}Z-r(\d{1,18})(?:-before-[\w.+-]+)?\.db$`)
 
-// hostHistory is the last state of etcd's database that one host's snapshots record.
+// hostHistory describes the newest etcd snapshot on one host.
 type hostHistory struct {
 	host     string
 	snapshot string // file name
 	revision int64
-	// These fields come from the file .history. count is 0 if the file is missing, as with earlier
-	// versions of kinstall.
+	// The cluster ID, the member ID and the snapshot counter come from the file .history. The
+	// counter is 0 if the file is missing. Earlier versions of kinstall did not write that file.
 	cluster, member uint64
 	count           int64
 }
 
-// histories returns the history of each member that has a snapshot to compare with.
+// histories describes the newest snapshot of each etcd host. Hosts without a snapshot are left out.
 func histories(inv *inventory.Inventory, observed Observed) []hostHistory {
 	var all []hostHistory
 	for _, host := range inv.With(inventory.RoleEtcd) {
@@ -75,7 +79,8 @@ func histories(inv *inventory.Inventory, observed Observed) []hostHistory {
 	return all
 }
 
-// HistoryQueries asks etcd for its snapshot counters if any host has recorded one.
+// HistoryQueries returns the query that reads the snapshot counters from etcd. It returns nil if no
+// host has a counter to compare them with.
 func HistoryQueries(inv *inventory.Inventory, observed Observed) []fact.Query {
 	for _, h := range histories(inv, observed) {
 		if h.count > 0 {
@@ -85,9 +90,9 @@ func HistoryQueries(inv *inventory.Inventory, observed Observed) []fact.Query {
 	return nil
 }
 
-// divergence explains why etcd's database is not a continuation of the host's snapshots. It returns
-// "" if the database is a continuation. The result checked is false if the cluster's facts are not
-// enough to decide.
+// divergence returns the evidence that etcd's database has lost data since the host's newest
+// snapshot, or "" if there is no such evidence. The second result is false if etcd's answers are
+// not enough to decide.
 func (h hostHistory) divergence(cluster fact.Set) (why string, checked bool) {
 	found, err := cluster.EtcdMembers()
 	switch {
@@ -110,9 +115,12 @@ func (h hostHistory) divergence(cluster fact.Set) (why string, checked bool) {
 	return "", true
 }
 
-// CheckEtcdHistory reports an etcd database that lacks data which the hosts' snapshots have. The
-// parameter cluster holds etcd's answers, which must be newer than the hosts' facts. The result
-// checked is false if an answer is missing.
+// CheckEtcdHistory reports a problem if etcd's database has lost data that the hosts' snapshots
+// contain.
+//
+// The parameter cluster holds etcd's answers. They must be newer than the hosts' facts, or a
+// snapshot that was taken in between would look like lost data. The second result is false if an
+// answer is missing.
 func (d *Delta) CheckEtcdHistory(cluster fact.Set) (problems []Problem, checked bool) {
 	if d.Plan.restores != nil {
 		return nil, true
@@ -124,7 +132,7 @@ func (d *Delta) CheckEtcdHistory(cluster fact.Set) (problems []Problem, checked 
 	checked = true
 	for _, h := range histories(inv, d.Observed) {
 		if d.addsEtcdHost(h.host) {
-			continue // see prepareEtcdStart
+			continue // prepareEtcdStart handles the old snapshots of a host that joins etcd
 		}
 		why, ok := h.divergence(cluster)
 		checked = checked && ok
@@ -156,22 +164,25 @@ func (d *Delta) EtcdHistoryUnchecked() bool {
 	return !checked
 }
 
-// acceptCommand marks all snapshots on a host as part of an earlier history. Its argument is the
-// quoted backup directory.
+// acceptCommand is the format of a shell command that lists all of a host's snapshots in the file
+// .earlier-history. kinstall then no longer compares them with etcd's database. The format's
+// argument is the quoted backup directory.
 const acceptCommand = "cd %[1]s && ls etcd-*.db >.earlier-history"
 
 func acceptHint(inv *inventory.Inventory, hosts []string) string {
 	return fmt.Sprintf("run `"+acceptCommand+"` on %s", quoted(inv.Backup.Directory), model.Enumerate(hosts))
 }
 
-// acceptScript is acceptCommand for a host that may have no snapshots. It also resets the failed
-// state of the backup service, which fails when the history has diverged.
+// acceptScript returns a script that runs acceptCommand if the host has any snapshots. The script
+// also clears the failed state of the backup service, because that service fails while the
+// snapshots don't match etcd's database.
 func acceptScript(inv *inventory.Inventory) string {
 	return fmt.Sprintf("if ls %[1]s/etcd-*.db >/dev/null 2>&1; then\n\t("+acceptCommand+" && sync .earlier-history .)\n\tsystemctl reset-failed %[2]s 2>/dev/null || true\nfi\n",
 		quoted(inv.Backup.Directory), layout.BackupService)
 }
 
-// newestSnapshot returns the best snapshot to restore, or "" if no reachable host has one.
+// newestSnapshot returns the host and file name of the best snapshot to restore. Both are "" if no
+// reachable host has a snapshot.
 func (d *Delta) newestSnapshot() (host, name string) {
 	var revision int64
 	for _, h := range histories(d.Plan.Inventory, d.Observed) {
@@ -182,7 +193,7 @@ func (d *Delta) newestSnapshot() (host, name string) {
 	if name != "" {
 		return host, name
 	}
-	for _, h := range d.Plan.Inventory.With(inventory.RoleEtcd) { // fall back to snapshots of earlier histories
+	for _, h := range d.Plan.Inventory.With(inventory.RoleEtcd) { // fall back to the snapshots that are listed in .earlier-history
 		facts, _ := d.Observed.Learnt(h.Name)
 		lines, _ := facts.Condition(backupQuery)
 		if found, _, _ := strings.Cut(strings.Join(lines, ""), " "); snapshotName.MatchString(found) && found > name {
@@ -192,7 +203,8 @@ func (d *Delta) newestSnapshot() (host, name string) {
 	return host, name
 }
 
-// restoreHint returns the commands that restore a host's snapshot, or any backup if name is "".
+// restoreHint returns advice with the commands that fetch and restore the named snapshot from a
+// host. If no snapshot was found, host is "", and the advice is to restore any backup.
 func (d *Delta) restoreHint(host, name string) string {
 	inv := d.Plan.Inventory
 	h, ok := inv.Host(host)
@@ -213,7 +225,7 @@ func (d *Delta) restoreHint(host, name string) string {
 		login += " sudo"
 	}
 	return fmt.Sprintf("restore the newest snapshot, which is on %s: `ssh %s cat %s >%s`, then `kinstall restore %s %[4]s`",
-		host, login, quoted(quoted(path.Join(inv.Backup.Directory, name))), name, quoted(inv.Path)) // quoted for both shells
+		host, login, quoted(quoted(path.Join(inv.Backup.Directory, name))), name, quoted(inv.Path)) // the path is quoted twice: for the local shell and for the remote shell
 }
 
 // quoted quotes a word for a shell. A word with a line break becomes an empty word.

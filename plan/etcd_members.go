@@ -33,8 +33,9 @@ func memberQueries(p *Plan, host inventory.Host) []fact.Query {
 	return queries
 }
 
-// ElsewhereQueries returns the queries for a host that a limited plan excludes. The answers are
-// needed to check etcd's member list and the component versions (see Observed.Elsewhere).
+// ElsewhereQueries returns the queries for a host that -limit excludes. kinstall does not change
+// such a host, but needs its facts to check etcd's member list and the component versions. The
+// answers are stored in Observed.Elsewhere.
 func (p *Plan) ElsewhereQueries(host string) []fact.Query {
 	h, _ := p.Inventory.Host(host)
 	if p.reset != nil {
@@ -43,8 +44,8 @@ func (p *Plan) ElsewhereQueries(host string) []fact.Query {
 	return fact.Merge(memberQueries(p, h), model.VersionQueries(h), etcdDataDirQueries(p.Inventory, h), p.elsewherePKIQueries(h), historyQueries(p, h))
 }
 
-// ElsewhereAsked returns the excluded hosts that are queried anyway, in inventory order: etcd
-// members and control-plane nodes.
+// ElsewhereAsked returns the hosts that kinstall queries although -limit excludes them. These are
+// the excluded etcd members and control-plane nodes, in inventory order.
 func (p *Plan) ElsewhereAsked() []string {
 	return slices.DeleteFunc(p.Elsewhere(""), func(name string) bool {
 		h, _ := p.Inventory.Host(name)
@@ -64,8 +65,9 @@ func (p *Plan) Elsewhere(role string) []string {
 	return names
 }
 
-// WasMember reports whether a host may still be an etcd member that kinstall installed: the state
-// file lists the unit, and the data exists or the unit is active.
+// WasMember reports whether a host may still be an etcd member that kinstall installed. This
+// requires that the host's state file lists the etcd unit. In addition, the host must still have
+// etcd data, or etcd must be running.
 func WasMember(inv *inventory.Inventory, facts fact.Set) bool {
 	if facts.Host.State.Resources[EtcdUnit] == nil {
 		return false
@@ -81,11 +83,11 @@ func LacksData(inv *inventory.Inventory, facts fact.Set) bool {
 }
 
 // memberChanges computes the changes that make etcd's member list match the inventory, or the
-// problems that block them.
+// problems that block those changes.
 //
-// If etcd answers, its own list is authoritative. If etcd does not answer, it is not installed yet,
-// its first start was interrupted, or it is down. Then only the hosts' facts are checked, and no
-// membership change is planned.
+// The changes are based on the member list that etcd returns. etcd may not answer: it may be down,
+// not installed yet, or interrupted during its first start. In that case, memberChanges plans no
+// changes, and only checks the hosts' facts for problems.
 func memberChanges(p *Plan, observed Observed) ([]membership.Change, []Problem) {
 	if len(p.Inventory.With(inventory.RoleEtcd)) == 0 {
 		return nil, nil
@@ -114,10 +116,12 @@ func memberChanges(p *Plan, observed Observed) ([]membership.Change, []Problem) 
 	return changes, nil
 }
 
-// earlierCluster reports hosts whose etcd answered but belongs to a different cluster than the
-// largest group of members. This happens if a machine had leftover etcd data when the installation
-// began. A restored cluster always counts as the current cluster, even if most machines return with
-// data from before the restore.
+// earlierCluster reports hosts that still run an earlier etcd cluster. It compares the ID of the
+// cluster that answered with the cluster ID in the data of most etcd hosts. The IDs differ if a
+// machine had leftover etcd data when the installation began.
+//
+// If the cluster that answered was restored from a backup, nothing is reported. That cluster is the
+// right one, even if most hosts still have data from before the restore.
 func earlierCluster(memberHosts []membership.Host, found fact.EtcdMembers) []Problem {
 	answering := found.ClusterID
 	hosts := map[uint64][]string{}
@@ -154,7 +158,7 @@ func memberHostsIn(p *Plan, observed Observed, found fact.EtcdMembers) []members
 		if !member && !slices.ContainsFunc(found.Members, func(m fact.EtcdMember) bool {
 			return slices.Contains(m.PeerURLs, peerURL(h)) || m.Name == h.Name
 		}) {
-			continue // unrelated to etcd, and there may be many such workers
+			continue // skip hosts that have nothing to do with etcd, because there may be very many workers
 		}
 		s := membership.Host{Host: h.Name, PeerURL: peerURL(h), Wanted: member, Directory: layout.MemberDirectory(inv)}
 		o, inPlan := observed.Hosts[h.Name]
@@ -183,8 +187,8 @@ func memberHostsIn(p *Plan, observed Observed, found fact.EtcdMembers) []members
 	return memberHosts
 }
 
-// withoutServers reports API servers that -limit excludes although their list of etcd members has
-// to change.
+// withoutServers returns a problem for each control-plane node that -limit excludes, if the changes
+// add or remove an etcd address. Every API server needs the new list of etcd addresses.
 func (p *Plan) withoutServers(changes []membership.Change, found fact.EtcdMembers) []Problem {
 	if !slices.ContainsFunc(changes, func(c membership.Change) bool {
 		replaced := slices.ContainsFunc(found.Members, func(m fact.EtcdMember) bool { return slices.Equal(m.PeerURLs, c.Entry.PeerURLs) })
@@ -203,12 +207,13 @@ func peerURL(h inventory.Host) string {
 	return "https://" + component.HostPort(h.Address, EtcdPeerPort)
 }
 
-// guessMembers checks the hosts' facts when etcd does not answer. It must allow an interrupted
-// installation to resume. In such an installation, some members already have data and wait for
-// members without data.
+// guessMembers looks for problems in the hosts' facts when etcd does not answer. An interrupted
+// installation is not a problem, because the next apply must be able to resume it. In such an
+// installation, some etcd members already have data and wait for the members that have not started
+// yet.
 func guessMembers(p *Plan, observed Observed) []Problem {
 	inv := p.Inventory
-	lived := false // etcd has run before: a host has recorded cluster-wide resources
+	lived := false // true if a host has recorded cluster-wide resources, which proves that etcd has run before
 	for _, h := range inv.Hosts {
 		facts, _ := observed.Learnt(h.Name)
 		for id := range facts.Host.State.Resources {
@@ -259,10 +264,12 @@ func exists(facts fact.Set, path string) bool {
 	return err == nil && found.Exists
 }
 
-// checkNewEtcdCluster reports hosts that would bootstrap a new etcd cluster while an unreachable host may
-// hold the existing one. A cluster may exist if kinstall has configured any host before. There is
-// no risk if a member has data and was bootstrapped with the same members, because the hosts that
-// start next join that cluster.
+// checkNewEtcdCluster reports a problem if the apply could create a second etcd cluster. That can
+// happen if reachable hosts would bootstrap etcd while an unreachable host has the existing data.
+// The check applies only if kinstall has configured some host before.
+//
+// There is no risk if a reachable host has etcd data and was bootstrapped with the inventory's
+// member list. The other hosts then join that host's cluster.
 func checkNewEtcdCluster(p *Plan, observed Observed, begun map[string]bool) []Problem {
 	var founders, silent []string
 	atWork := false
@@ -291,8 +298,9 @@ func checkNewEtcdCluster(p *Plan, observed Observed, begun map[string]bool) []Pr
 		Hint: fmt.Sprintf("bring %s back first. If it is lost permanently, restore a backup (`kinstall restore`); everything written since that backup is lost. If there never was a cluster, remove its role or its host block", model.Enumerate(silent))}}
 }
 
-// initialClusterOf returns the members ("NAME=URL") that a host's etcd was bootstrapped with. It
-// returns "" if those members are unknown or match the parameter wanted.
+// initialClusterOf returns the member list ("NAME=URL, ...") that a host's etcd was bootstrapped
+// with, if that list differs from the set in wanted. It returns "" if the list is the same or
+// unknown.
 func initialClusterOf(facts fact.Set, wanted map[string]bool) string {
 	members := model.FlagIn(facts, layout.BootstrapFile, "ETCD_INITIAL_CLUSTER")
 	if members == "" {

@@ -14,9 +14,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// movedMembers detects etcd members that kept their data and got new addresses. etcd stores its
-// members' addresses, and changing them needs a quorum at the old addresses. Without that quorum,
-// the only fix is to restore the latest data with the new addresses.
+// movedMembers reports a problem if at least half of the etcd members kept their data but got new
+// addresses. etcd stores its members' addresses, and can update them only while a quorum still runs
+// at the old addresses. Without that quorum, the only fix is to restore the latest data with the
+// new addresses.
 func (p *Plan) movedMembers(observed Observed) []Problem {
 	inv := p.Inventory
 	members := inv.With(inventory.RoleEtcd)
@@ -42,7 +43,8 @@ func (p *Plan) movedMembers(observed Observed) []Problem {
 			p.restoreCommand("-from", strings.Join(withData, ","))}}
 }
 
-// lostAddress reports whether a host was configured with an address that it no longer has.
+// lostAddress reports whether the configured address is outdated: it is neither the host's address
+// in the inventory nor an address of the host's interfaces.
 func lostAddress(h inventory.Host, facts fact.Set, configured string) bool {
 	return configured != "" && configured != h.Address.String() && !slices.Contains(facts.Host.Addresses, configured)
 }
@@ -61,24 +63,28 @@ func (d *Delta) apiServersMoved() bool {
 	})
 }
 
-// controlPlaneGroups are the rolling updates that keep the API available.
+// controlPlaneGroups are the rolling update groups whose services the Kubernetes API depends on.
 var controlPlaneGroups = []string{model.GroupAPIServers, model.GroupControllers, model.GroupBalancers, model.GroupLocalBalancers, model.GroupVirtualIP, model.GroupControlPlaneRuntimes, model.GroupControlPlaneKubelets}
 
-// restartsTogether reports whether an item is changed without a rolling update, because the API is
-// down anyway. In a rolling update, each member would wait for peers that can't be healthy until
-// they are changed too. Workers keep their rolling updates.
+// restartsTogether reports whether a control-plane service restarts on all hosts at once, without a
+// rolling update. This happens during a restore and after all API servers got new addresses, when
+// the API is down anyway.
+//
+// A rolling update could never start then: each instance would wait for the other instances to be
+// healthy, and they need the same change first. Services on workers still get rolling updates.
 func (d *Delta) restartsTogether(item Item) bool {
 	return slices.Contains(controlPlaneGroups, item.Step.Rollout.Group) && (d.Plan.restores != nil || d.apiServersMoved())
 }
 
-// replaceAPIServersWithKubelets marks the API server manifests that change while the API is
-// down. See resource.StaticPod.WithKubelet.
+// replaceAPIServersWithKubelets makes the apply restart the kubelet when an API server's manifest
+// changes while the API is down. Without the restart, the kubelet may never replace the pod. See
+// resource.StaticPod.WithKubelet.
 func (d *Delta) replaceAPIServersWithKubelets() {
 	for item, pod := range changesOfType[resource.StaticPod](d) {
 		if pod.Name == layout.APIServerPod && item.Change.Action == resource.Update && d.restartsTogether(item) {
 			pod.WithKubelet = true
 			item.Step.Resource = pod
-			if d.Upgrade == nil { // systemd would cancel one of two concurrent jobs; an upgrade has its own order
+			if d.Upgrade == nil { // wait for the kubelet's own step, because systemd cancels one of two concurrent restarts; an upgrade sets its own order
 				item.Step.After = model.SortedIDs(append([]StepID{NewStepID(item.Step.Host, layout.UnitID(KubeletUnit))}, item.Step.After...))
 			}
 			item.Change.Reasons = append(item.Change.Reasons, resource.Reason{Cause: resource.Follows, Text: "restart: with the kubelet, which can't replace a pod while the API is down"})

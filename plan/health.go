@@ -42,7 +42,8 @@ type healthJudge struct {
 	items map[StepID]*Item // built on first use by the method item
 }
 
-// checkHealth must run after the steps were compared, because repairs modify unchanged steps.
+// checkHealth adds the health findings and their repairs to the delta. It must run after diffSteps,
+// because a repair modifies the item of a step that diffSteps found unchanged.
 func (d *Delta) checkHealth() {
 	j := &healthJudge{Delta: d}
 	j.found, _ = d.Observed.Cluster.Health() // empty if no API server answers
@@ -71,8 +72,8 @@ func (j *healthJudge) report(host, summary, hint string) {
 	j.Health = append(j.Health, HealthFinding{Host: host, Summary: summary, Hint: hint})
 }
 
-// reportRepair reports a defect that a step repairs. The parameter action completes a sentence that
-// begins with "kinstall apply".
+// reportRepair reports a defect that the given step repairs. The hint is the apply command followed
+// by the text in action, such as "restarts CoreDNS".
 func (j *healthJudge) reportRepair(host, summary string, step *Item, action string) {
 	j.Health = append(j.Health, HealthFinding{Host: host, Summary: summary, Hint: "`kinstall apply " + j.Plan.Inventory.Path + "` " + action, Repair: step.Step.ID()})
 }
@@ -81,8 +82,8 @@ func (j *healthJudge) unknown(host, what, why, hint string) {
 	j.Health = append(j.Health, HealthFinding{Host: host, Summary: "could not check " + what + ": " + why, Hint: hint, Unknown: true})
 }
 
-// item returns the delta's item for a step, or nil. The index is large, so it is built on first
-// use, which never happens for a healthy cluster.
+// item returns the delta's item for a step, or nil. The index of all items is large, so it is built
+// on the first call. For a healthy cluster, there is no call.
 func (j *healthJudge) item(id StepID) *Item {
 	if j.items == nil {
 		j.items = j.byStep()
@@ -90,9 +91,10 @@ func (j *healthJudge) item(id StepID) *Item {
 	return j.items[id]
 }
 
-// mayRestart reports whether a repair may restart a component. Restarts are not allowed during a
-// rotation, which advances only when a plan has no other changes. A restart that does not fix the
-// defect would block the rotation forever.
+// mayRestart reports whether a repair may restart a component. It returns false during a CA
+// rotation. A rotation moves to its next stage only when the plan has no other changes. If a
+// restart did not fix the defect, every plan would contain the restart again, and the rotation
+// would never continue.
 func (j *healthJudge) mayRestart() bool { return j.Plan.rotates == "" }
 
 func (j *healthJudge) webhooks() {

@@ -15,13 +15,14 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// leaderElection is how long the control plane may need after a start to elect its
-// leaders. A new process waits 15 seconds before it takes over an old Lease.
+// leaderElection is how long the controller manager or the scheduler may need after a start to
+// elect a leader. A new process waits 15 seconds before it takes over the Lease of the previous
+// leader.
 const leaderElection = 45 * time.Second
 
-// defaultRBAC repairs default roles and bindings by restarting one API server. An API server
-// reconciles these objects when it starts. Only the API server knows the default rules of its
-// version.
+// defaultRBAC reports missing or incomplete default roles and bindings, and plans the restart of
+// one API server to repair them. An API server restores these objects when it starts. kinstall
+// can't write them itself, because only the API server knows the default rules of its version.
 func (j *healthJudge) defaultRBAC() {
 	var defects []string
 	for _, d := range j.found.RBAC {
@@ -58,7 +59,7 @@ func (j *healthJudge) defaultRBAC() {
 	j.report(Cluster, summary, "restart an API server, which restores the default roles and bindings: `pkill kube-apiserver` on a control-plane node")
 }
 
-// controllers reports a controller manager or scheduler that runs but does not act.
+// controllers reports a controller manager or scheduler that is running but does not do its work.
 func (j *healthJudge) controllers() {
 	if len(j.found.RBAC) > 0 {
 		return // missing RBAC rules are the likely cause, and are already reported
@@ -69,7 +70,7 @@ func (j *healthJudge) controllers() {
 	for _, c := range j.found.Controllers {
 		uptime, runs := j.uptime(c.Component)
 		if !runs || uptime < leaderElection || reported[c.Component] || c.Lease && !usesDefaultLease(args[c.Component]) {
-			continue // the component's own step reports that it is not running
+			continue // if the component is not running, its own step reports that
 		}
 		reported[c.Component] = true
 		summary := fmt.Sprintf("%s runs but does not act: %s", c.Component, c.Evidence)
@@ -82,7 +83,8 @@ func (j *healthJudge) controllers() {
 	}
 }
 
-// usesDefaultLease reports whether a component with these flags holds the Lease that is named after it.
+// usesDefaultLease reports whether a component with these flags uses leader election with the
+// default Lease. The default Lease has the same name as the component.
 func usesDefaultLease(args map[string]string) bool {
 	if elects, err := strconv.ParseBool(args["leader-elect"]); err == nil && !elects {
 		return false
@@ -90,7 +92,8 @@ func usesDefaultLease(args map[string]string) bool {
 	return args["leader-elect-resource-name"]+args["leader-elect-resource-namespace"]+args["config"] == ""
 }
 
-// lastLeader returns the instance that last held the Lease, or else the first instance.
+// lastLeader returns the static pod step of the host on which a component last held its Lease. If
+// that host is unknown, it returns the component's step on the first host.
 func (j *healthJudge) lastLeader(c fact.StalledController) *Item {
 	instances := j.staticPods(c.Component)
 	if len(instances) == 0 {
@@ -124,8 +127,9 @@ func (j *healthJudge) restartPod(item *Item, name, reason string) bool {
 	return true
 }
 
-// uptime returns the shortest uptime among the component's instances, the API servers and the etcd
-// members. It also reports whether the component runs on any host.
+// uptime returns the time since the most recent start of the given component, an API server or an
+// etcd member, on any host. The second result reports whether the component is running on at least
+// one host.
 func (j *healthJudge) uptime(component string) (uptime time.Duration, runs bool) {
 	uptime = math.MaxInt64
 	for _, h := range j.Plan.Inventory.With(inventory.RoleMaster) {
@@ -150,9 +154,10 @@ func (j *healthJudge) unitUptime(host, name string) time.Duration {
 	return math.MaxInt64
 }
 
-// verifyControllers checks the controller manager and the scheduler when the only API server or the
-// only etcd member restarts. Both components exit if no API server answers for ten seconds, and the
-// kubelet backs off before it restarts them.
+// verifyControllers adds health checks for the controller manager and the scheduler if the
+// cluster's only API server or only etcd member restarts. Both components exit if no API server
+// answers for ten seconds. The kubelet restarts them only after a back-off delay, so the apply must
+// wait for them.
 func (d *Delta) verifyControllers() {
 	inv := d.Plan.Inventory
 	masters := inv.With(inventory.RoleMaster)

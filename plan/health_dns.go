@@ -25,7 +25,7 @@ func dnsAddresses(inv *inventory.Inventory) []string {
 	if inv.DNS.Kind != component.DNSCoreDNS {
 		return nil
 	}
-	first, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.DNSIndex) // Compile has checked the size
+	first, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.DNSIndex) // cannot fail, because Compile has checked that the range is large enough
 	if !inv.DualStack() {
 		return []string{first.String()}
 	}
@@ -41,14 +41,16 @@ func DNSServiceQueries(inv *inventory.Inventory) []fact.Query {
 	return nil
 }
 
-// otherServiceRange reports whether the cluster's service range is not the inventory's.
+// otherServiceRange reports whether the cluster uses a different Service address range than the
+// inventory sets.
 func otherServiceRange(inv *inventory.Inventory, found fact.DNSService) bool {
 	api, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.APIIndex)
 	return found.APIAddress != "" && found.APIAddress != api.String()
 }
 
-// diffDNSService replaces the ordinary comparison if Service kube-dns has the wrong address,
-// because an update can't change a Service's address. It returns nil for every other step.
+// diffDNSService returns the change for Service kube-dns if that Service has the wrong address. An
+// ordinary update would not work, because a Service's address is immutable. In every other case it
+// returns nil, and the caller compares the step as usual.
 func (d *Delta) diffDNSService(step Step) *resource.Change {
 	object, ok := step.Resource.(resource.Object)
 	if !ok || object.Addon || object.ID() != dnsServiceID {
@@ -65,7 +67,7 @@ func (d *Delta) diffDNSService(step Step) *resource.Change {
 		d.Problems = append(d.Problems, Problem{Host: Cluster,
 			Summary: fmt.Sprintf("Service kube-dns can't get the address %s: service_cidr is %s, but the cluster's service range begins with %s", dnsAddresses(inv)[0], inv.Cluster.ServiceCIDR, found.APIAddress),
 			Hint:    "set service_cidr back to the range that `kubectl get servicecidr` shows. Keep the Service: without it, pods have no DNS"})
-	case found.Holder != "" || found.Refused != "": // dnsService reports this
+	case found.Holder != "" || found.Refused != "": // healthJudge.dnsService reports why the Service can't get its address
 	case !found.Exists:
 		return nil
 	default:
@@ -118,7 +120,8 @@ func (j *healthJudge) dnsService() {
 	}
 }
 
-// drifted reports whether a step undoes a change that was made on the cluster.
+// drifted reports whether a step corrects drift, which is a change that someone made directly on
+// the cluster.
 func (j *healthJudge) drifted(step StepID) bool {
 	item := j.item(step)
 	return item != nil && slices.ContainsFunc(item.Change.Reasons, func(r resource.Reason) bool { return r.Cause == resource.Drift })
@@ -135,8 +138,9 @@ func (j *healthJudge) coreDNS() {
 			j.report(Cluster, denied, "check your authorizers: `kubectl auth can-i -A "+j.found.DNSDenied+" --as system:serviceaccount:kube-system:coredns` shows the reason")
 		}
 	}
-	// Ignore rejections from before the last restart of the API server or the kubelet. The restart
-	// may have fixed the cause, because a kubelet issues new tokens.
+	// Ignore requests of CoreDNS that the API server rejected before the last restart of an API
+	// server or of the pod's kubelet. The restart may have fixed the cause, because a restarted
+	// kubelet gives its pods new tokens.
 	i := slices.IndexFunc(j.found.DNSRejected, func(pod fact.RejectedPod) bool {
 		uptime, _ := j.uptime(layout.APIServerPod)
 		return pod.Age <= min(uptime, j.unitUptime(pod.Node, KubeletUnit))

@@ -19,10 +19,10 @@ const (
 	podViewToolsQuery = "pod-view-tools"
 )
 
-// missingLayersScript prints "COUNT DIRECTORY" if containerd lists more snapshots than it has
-// directories. Each snapshot should have one directory. The script prints "unknown" if containerd
-// does not answer. It repeats the comparison up to three times, because a container may start or
-// stop while the script counts.
+// missingLayersScript detects deleted image layers. Each containerd snapshot should have one
+// directory. If directories are missing, the script prints their number and their parent directory.
+// It prints "unknown" if containerd does not answer. It counts up to three times, because a
+// container that starts or stops during a count can cause a false difference.
 const missingLayersScript = `installed && [ -S /run/containerd/containerd.sock ] || exit
 plugin=$(timeout 10 ctr plugins ls -d id==overlayfs) || { echo unknown; exit; }
 case $plugin in *Error:*) exit ;; esac
@@ -39,13 +39,14 @@ done
 echo "$missing $root/snapshots"
 `
 
-// missingToolsScript prints the commands that are missing on the host and that the probe function
-// pod_view needs.
+// missingToolsScript prints the names of the required commands that a host lacks. The shell
+// function pod_view needs these commands to test the network from inside a pod.
 const missingToolsScript = `installed || exit
 for tool in bash nsenter; do has "$tool" || echo "$tool"; done
 `
 
-// nodeHealthQueries returns the health queries that only the node can answer, not the API.
+// nodeHealthQueries returns the health queries that run on a node, because the Kubernetes API does
+// not have their answers.
 func nodeHealthQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 	if !h.IsNode() {
 		return nil
@@ -77,7 +78,7 @@ func (j *healthJudge) nodes() {
 		step := NewStepID(Cluster, resource.Node{Name: s.Node}.ID())
 		node, err := j.Observed.Cluster.Node(s.Node)
 		switch {
-		case err != nil || !node.Ready: // not in the inventory, or reported as NotReady
+		case err != nil || !node.Ready: // skip a node that is not in the inventory, or that is already reported as NotReady
 		case s.Age > min(j.unitUptime(s.Node, KubeletUnit), j.unitUptime(s.Node, runtime.CRIUnit)): // the failure predates a restart or reboot
 		case slices.ContainsFunc(unusable, func(u Unusable) bool { return u.Step == step }):
 		case slices.Contains(j.LayerRepairs(), s.Node):
@@ -94,8 +95,9 @@ func (j *healthJudge) nodes() {
 	}
 }
 
-// missingLayers evaluates the output of missingLayersScript. The repair is part of the sandbox
-// image's step, because importing that image proves that unpacking works again.
+// missingLayers reports the deleted image layers that missingLayersScript found on a host, and
+// plans their repair. The repair is added to the step that imports the sandbox image, because a
+// successful import proves that containerd can unpack layers again.
 func (j *healthJudge) missingLayers(host, line string) {
 	count, directory, known := strings.Cut(line, " ")
 	if !known {

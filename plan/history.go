@@ -40,8 +40,8 @@ func historyQueries(p *Plan, h inventory.Host) []fact.Query {
 // storedHistory is the apply history as found on the observed hosts.
 type storedHistory struct {
 	log       history.Log // the newest copy
-	installed []string    // hosts of this cluster that keep a copy, or should
-	fresh     []string    // hosts that will keep a copy once they are installed
+	installed []string    // installed hosts of this cluster that are supposed to store a copy
+	fresh     []string    // hosts that are not installed yet, and will store a copy after this apply
 	inSync    bool        // all installed hosts have the newest copy
 	err       error       // why a copy is unreadable; nil if another copy is readable
 }
@@ -84,7 +84,7 @@ func (d *Delta) storedHistory() storedHistory {
 	return s
 }
 
-// History is the hosts' record of earlier applies.
+// History describes the earlier applies that the hosts have recorded.
 type History struct {
 	Last *history.Apply // nil if none is recorded
 	// Undone are the changes of earlier applies that this delta would undo. If there are any, the
@@ -139,8 +139,8 @@ type HistoryFile struct {
 	Content []byte
 }
 
-// HistoryAtStart returns the file to write before the first step, so that an apply that is
-// killed is recorded too.
+// HistoryAtStart returns the history file to write before the first step runs. Writing it this
+// early ensures that the apply is recorded even if kinstall is killed.
 func (d *Delta) HistoryAtStart(run Run) HistoryFile {
 	s := d.storedHistory()
 	if d.Summary().Changes() == 0 || len(s.installed) == 0 {
@@ -149,8 +149,9 @@ func (d *Delta) HistoryAtStart(run Run) HistoryFile {
 	return HistoryFile{s.installed, d.appendRun(s, run, false).Format()}
 }
 
-// HistoryOnSuccess returns the file to write after all steps have succeeded. An apply that
-// changes nothing is recorded only if the hosts' history is missing or describes other settings.
+// HistoryOnSuccess returns the history file to write after all steps have succeeded. If the apply
+// changed nothing, the result is empty, unless a host's history is missing, outdated or has
+// different settings.
 func (d *Delta) HistoryOnSuccess(run Run) HistoryFile {
 	s := d.storedHistory()
 	hosts := slices.Concat(s.installed, s.fresh)
@@ -161,12 +162,15 @@ func (d *Delta) HistoryOnSuccess(run Run) HistoryFile {
 	if d.Summary().Changes() == 0 && s.inSync && maps.Equal(next.Settings, s.log.Settings) {
 		return HistoryFile{}
 	}
-	next.Serial++ // it supersedes the file of HistoryAtStart
+	next.Serial++ // a higher serial number makes this file newer than the file from HistoryAtStart
 	return HistoryFile{hosts, next.Format()}
 }
 
-// appendRun records a run. If the run reverts a setting, the recorded value is kept until the
-// revert is complete on all hosts. The next plan from an outdated inventory then warns again.
+// appendRun returns the history with one more apply.
+//
+// The apply may undo a setting from an earlier apply, which suggests an outdated inventory. The
+// history then keeps the earlier value until the setting has been undone on all hosts. Until then,
+// every plan with this inventory repeats the warning.
 func (d *Delta) appendRun(s storedHistory, run Run, succeeded bool) history.Log {
 	complete := succeeded && !d.Plan.limited && len(d.Unreachable) == 0 && d.Plan.restores == nil
 	if s.log.Settings == nil && len(s.installed) > 0 {
@@ -184,9 +188,10 @@ func (d *Delta) appendRun(s storedHistory, run Run, succeeded bool) history.Log 
 	return s.log.Append(history.Apply{By: run.By, Time: run.Time, Inventory: run.Inventory, Partial: !complete}, d.Plan.fingerprints, pending)
 }
 
-// settingsBeforeHistory estimates the settings of a cluster that has no history because an earlier
-// version installed it. The estimate is the inventory's settings, without the hosts and the
-// encryption that this delta adds. Undoing those two changes would do the most harm.
+// settingsBeforeHistory estimates the current settings of a cluster that has no history, because an
+// earlier version of kinstall installed it. The estimate is the inventory's settings without the
+// hosts and the encryption that this delta adds. The history then records these two as changes, and
+// can warn if a later apply undoes them. They are the most harmful changes to undo.
 func (d *Delta) settingsBeforeHistory() map[string]string {
 	added := map[string]bool{}
 	for name, o := range d.Observed.Hosts {

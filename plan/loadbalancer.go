@@ -9,9 +9,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// oldPort returns the port that a host's balancer currently listens on, or 0 if that port is
-// unknown or already the desired port. The configuration file's content is observed only if it
-// differs from the plan.
+// oldPort returns the port that a host's load balancer listens on now, if the plan changes that
+// port. It returns 0 if the port stays the same or is unknown. The port is read from the
+// configuration file, whose content the host sends only if it differs from the plan.
 func (d *Delta) oldPort(host string) int {
 	inv := d.Plan.Inventory
 	b, _ := component.BalancerOf(inv)
@@ -25,8 +25,9 @@ func (d *Delta) oldPort(host string) int {
 	return 0
 }
 
-// withOldPorts returns a balancer's rollout with checks that also try the other balancers' current
-// ports. Each balancer keeps its old port until the rolling update reaches it.
+// withOldPorts returns a copy of a load balancer's rollout whose checks of the other load balancers
+// also try their old ports. This is needed when the port changes, because each load balancer
+// listens on its old port until it is updated itself.
 func (d *Delta) withOldPorts(r *Rollout) *Rollout {
 	if r.Group != model.GroupBalancers {
 		return r
@@ -39,9 +40,10 @@ func (d *Delta) withOldPorts(r *Rollout) *Rollout {
 	return &own
 }
 
-// replaceBalancers finds the old load balancer that a new load balancer replaces on a host, and
-// records it in the new unit. The old load balancer keeps listening until the new one takes over
-// the port.
+// replaceBalancers handles a switch from one type of load balancer to another. On each host, it
+// stores the name of the old unit in the new unit's resource. The old load balancer then keeps
+// listening until the new load balancer takes over the port. The parameter gone lists the planned
+// deletions.
 func (d *Delta) replaceBalancers(gone []Item) {
 	next, balanced := component.BalancerOf(d.Plan.Inventory)
 	if !balanced {
@@ -59,7 +61,9 @@ func (d *Delta) replaceBalancers(gone []Item) {
 		if !ok || unit.Name != next.Unit {
 			continue
 		}
-		// If HAProxy was already installed, the user may need its service: don't stop it.
+		// Installing the HAProxy package starts its default service, which kinstall then stops. If
+		// the package was already installed, leave that service running, because the user may need
+		// it.
 		if !slices.ContainsFunc(next.Packages, func(name string) bool {
 			return created[NewStepID(item.Step.Host, resource.Package{Name: name}.ID())]
 		}) {

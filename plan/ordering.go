@@ -75,7 +75,7 @@ func (d *Delta) Phases() []Phase {
 	return phases
 }
 
-// PhaseTitles maps each pending step to the title of its phase.
+// PhaseTitles maps each step that the apply will run to the title of the step's phase.
 func (d *Delta) PhaseTitles() map[StepID]string {
 	g, titles := d.ordering(), map[StepID]string{}
 	for _, item := range d.Items {

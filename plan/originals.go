@@ -7,9 +7,10 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/model"
 )
 
-// Originals returns, by host, the files and settings that the delta takes over, without their
-// values. The apply saves their previous state on the host, so that `kinstall reset` can restore
-// it. Resources in the host's state file are skipped, because kinstall already owns them.
+// Originals returns, by host, the existing files and settings that kinstall starts to manage in
+// this apply. The result has only their names, not their values. The apply saves their current
+// values on the host, so that `kinstall reset` can restore them. Resources that the host's state
+// file lists are skipped, because kinstall already manages them.
 func (d *Delta) Originals() map[string][]fact.Original {
 	all := map[string][]fact.Original{}
 	for i := range d.Items {

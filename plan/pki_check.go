@@ -14,14 +14,15 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// trustFiles are the files on hosts that list the trusted keys of each CA and of the
-// service account key pair.
+// trustFiles maps each CA to the file on the hosts that holds the CA's trusted certificates. For
+// the service account signing key, the file holds the trusted public keys.
 var trustFiles = map[string]string{
 	AuthorityKubernetes: layout.CAFile, AuthorityEtcd: layout.EtcdCAFile, AuthorityFrontProxy: layout.FrontProxyCAFile, AuthorityServiceAccount: layout.SaPublicFile,
 }
 
-// trustedKeys returns the keys that kinstall has installed on a host for one CA. It returns nil if
-// the host has none, or if someone edited the file. Such an edit is drift, which apply repairs.
+// trustedKeys returns the public keys of the named CA that a host trusts. It returns nil if
+// kinstall has not installed the CA's file on the host. It also returns nil if someone edited the
+// file, because the apply will overwrite that edit.
 func (p *Plan) trustedKeys(facts fact.Set, name string) []string {
 	path, state := trustFiles[name], facts.Host.State
 	file, err := facts.File(path)
@@ -48,12 +49,13 @@ func (p *Plan) trustedByHosts(observed Observed, hosts []*inventory.Host, name s
 	return all
 }
 
-// KeyRecord returns the current record of the cluster's keys, or a zero record if no host has a
-// record. It also returns the hosts whose copy of the pki directory has that record and can be
-// decrypted.
+// KeyRecord returns the newest record of the cluster's key fingerprints that a control-plane node
+// stores, or a zero record if there is none. Each control-plane node stores this record with its
+// encrypted copy of the pki directory. The second result lists the nodes whose copy is the newest
+// and can be decrypted.
 func (p *Plan) KeyRecord(observed Observed) (record keyset.Record, hosts []string) {
 	var records []keyset.Record
-	var holders []string // "" where the key is missing
+	var holders []string // the host of each record, or "" if that host lacks the key to decrypt its copy
 	controlPlane := ControlPlane(p.Inventory)
 	for _, h := range controlPlane {
 		facts, ok := observed.Learnt(h.Name)
@@ -78,7 +80,9 @@ func (p *Plan) KeyRecord(observed Observed) (record keyset.Record, hosts []strin
 		}
 	}
 	for _, name := range AuthorityNames() {
-		// The files that hosts use take precedence over the record.
+		// If the hosts don't trust the recorded signing key, the record is outdated: an earlier
+		// version of kinstall has rotated the key without updating the record. Believe the hosts'
+		// files.
 		inUse := slices.Concat(p.trustedByHosts(observed, controlPlane, name)...)
 		if key, ok := record.Keys[name]; ok && len(inUse) > 0 && !slices.Contains(inUse, key.Signer) {
 			record = record.Retire(name, inUse)
@@ -87,9 +91,10 @@ func (p *Plan) KeyRecord(observed Observed) (record keyset.Record, hosts []strin
 	return record, hosts
 }
 
-// CheckPKI compares the pki directory with the cluster. It returns a problem if the
-// directory is missing, outdated or from another cluster. Every other comparison is then
-// meaningless: kinstall can't authenticate, and would plan to replace the cluster's keys.
+// CheckPKI compares the local pki directory with the cluster. It returns a problem if the directory
+// is missing, outdated or from another cluster. The caller must then stop planning: with such a
+// directory, kinstall can't authenticate to the cluster, and would plan to replace the cluster's
+// keys.
 func (p *Plan) CheckPKI(observed Observed) *Problem {
 	if p.pki == nil {
 		return nil
@@ -123,8 +128,9 @@ func (p *Plan) CheckPKI(observed Observed) *Problem {
 	return p.pkiProblem(relations, known.Foreign(p.pki.Keys), recoverable)
 }
 
-// compareWithHosts compares a key that has no record with the files on the hosts. It also returns
-// the keys that the hosts trust, if any.
+// compareWithHosts compares a local CA or signing key with the keys that the hosts trust. It is
+// used if the control-plane nodes have no fingerprint record for that CA or key. The second result
+// lists the keys that the hosts trust.
 func (p *Plan) compareWithHosts(observed Observed, record keyset.Record, name string) (keyset.Relation, []string) {
 	byHost := p.trustedByHosts(observed, ControlPlane(p.Inventory), name)
 	if len(byHost) == 0 { // the control plane is new or down
@@ -135,7 +141,9 @@ func (p *Plan) compareWithHosts(observed Observed, record keyset.Record, name st
 		byHost = p.trustedByHosts(observed, all, name)
 	}
 	local, inUse := p.pki.Keys[name], slices.Concat(byHost...)
-	// Without a record, dropping a trusted key can't be distinguished from undoing a rotation.
+	// The local CA matches a host only if it includes every key that the host trusts. If a key is
+	// missing locally, the local CA may be from before a rotation, and without a record kinstall
+	// can't rule that out.
 	fits := func(trusted []string) bool {
 		return slices.Contains(trusted, local.Signer) && keyset.Subset(trusted, local.Trusted)
 	}
@@ -173,8 +181,9 @@ func (p *Plan) pkiProblem(relations map[string]keyset.Relation, foreign, recover
 	return &Problem{Host: Operator, Summary: fmt.Sprintf("%s is older than the cluster's: %s", inv.PKI.Dir, strings.Join(differences, "; ")), Hint: hint}
 }
 
-// checkKeysInUse runs when the pki directory matches the cluster. It finds hosts of
-// another cluster with the same name, and an inventory that selects a retired key.
+// checkKeysInUse reports hosts that belong to another cluster with the same name. It also reports
+// an inventory that selects a retired encryption key. Call it only after CheckPKI has confirmed
+// that the pki directory matches the cluster.
 func (d *Delta) checkKeysInUse() []Problem {
 	p := d.Plan
 	var problems []Problem
@@ -191,8 +200,9 @@ func (d *Delta) checkKeysInUse() []Problem {
 	return append(problems, d.checkRetiredEncryptionKey()...)
 }
 
-// checkRetiredEncryptionKey refuses to encrypt with a key that a newer key has replaced. The old
-// key may have been replaced because it was compromised.
+// checkRetiredEncryptionKey reports a problem if the inventory selects an encryption key that the
+// cluster has already replaced with a newer key. The old key must not be used again, because it may
+// have been compromised.
 func (d *Delta) checkRetiredEncryptionKey() []Problem {
 	wanted, selected := d.Plan.pki.EncryptionKey, d.keyRecord.Encryption
 	if at := slices.Index(selected, wanted); at < 0 || at == len(selected)-1 {

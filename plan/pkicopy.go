@@ -9,8 +9,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// PKIPlan returns a plan that only compares the pki directory with the control-plane
-// nodes, for commands that compile nothing. See Plan.CheckPKI. cas may be nil.
+// PKIPlan returns a plan without steps, which is only good for calling Plan.CheckPKI. It is for
+// commands that must check the pki directory against the cluster but don't call Compile. The
+// parameter cas may be nil.
 func PKIPlan(inv *inventory.Inventory, cas Authorities) *Plan {
 	p := &Plan{Inventory: inv, pki: component.NewPKICopy(inv, cas)}
 	if p.pki == nil {
@@ -28,7 +29,8 @@ func PKIQueries() []fact.Query {
 	return queries
 }
 
-// elsewherePKIQueries returns the PKIQueries for a host that -limit leaves out.
+// elsewherePKIQueries returns PKIQueries for a control-plane node that -limit excludes, and nil for
+// any other host.
 func (p *Plan) elsewherePKIQueries(h inventory.Host) []fact.Query {
 	if p.pki == nil || !slices.ContainsFunc(ControlPlane(p.Inventory), func(other *inventory.Host) bool { return other.Name == h.Name }) {
 		return nil

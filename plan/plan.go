@@ -24,10 +24,10 @@ const GCPercent = 30
 type Plan struct {
 	Inventory *inventory.Inventory
 	Steps     []Step
-	Addresses []AddressRow // the address plan
+	Addresses []AddressRow // the addresses and pod subnets of each host
 
-	// fingerprints are the inventory's settings as the history records them; nil if the plan
-	// was not compiled.
+	// fingerprints holds the inventory's settings in the form that the apply history stores. It is
+	// nil if the plan does not come from Compile.
 	fingerprints map[string]string
 
 	limited   bool               // Limit excluded some hosts
@@ -35,7 +35,7 @@ type Plan struct {
 	forgotten []string           // permanently lost hosts
 	restores  *resource.Snapshot // the backup to restore, or nil
 	rotates   string             // the CA to rotate, or ""
-	reset     *reset             // how removed hosts are reset; nil if their data is kept
+	reset     *reset             // the options for resetting removed hosts; nil if they are not reset and keep their data
 	// keyring holds the encryption keys that are in use at the end of the apply. The field keys
 	// holds the key files in the pki directory, by name.
 	keyring resource.Keyring
@@ -58,8 +58,9 @@ func (p *Plan) index() *model.Index {
 	return p.cached
 }
 
-// Limit returns the plan for the given hosts only. It keeps the steps on the local machine, and the
-// cluster's steps unless they concern an excluded host. Edges to removed steps are dropped.
+// Limit returns a plan that changes only the given hosts. It also keeps the steps on the local
+// machine. It keeps the cluster-wide steps too, except for those that concern an excluded host,
+// such as the step for that host's Node object. Dependencies on the removed steps are dropped.
 func (p *Plan) Limit(hosts []string) *Plan {
 	if len(hosts) == 0 {
 		return p
@@ -87,7 +88,8 @@ func (p *Plan) Limit(hosts []string) *Plan {
 	return limited
 }
 
-// clone returns a shallow copy, which may be modified until it is first used.
+// clone returns a shallow copy of the plan. The caller may modify the copy only before the copy's
+// index is built, which happens on first use.
 func (p *Plan) clone() *Plan {
 	return &Plan{Inventory: p.Inventory, Steps: p.Steps, Addresses: p.Addresses, fingerprints: p.fingerprints, limited: p.limited, skips: p.skips, forgotten: p.forgotten, restores: p.restores, rotates: p.rotates, reset: p.reset, keyring: p.keyring, keys: p.keys, pki: p.pki}
 }

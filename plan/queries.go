@@ -8,7 +8,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Queries returns the merged queries for a host, or for Cluster.
+// Queries returns the queries that collect a host's facts, without duplicates. For the pseudo host
+// Cluster, it returns the queries for the Kubernetes API and etcd.
 func (p *Plan) Queries(host string) []fact.Query {
 	var queries [][]fact.Query
 	for _, s := range p.index().ByHost[host] {
@@ -18,13 +19,13 @@ func (p *Plan) Queries(host string) []fact.Query {
 		queries = append(queries, hostQueries(p, h)...)
 	}
 	asked := fact.Merge(queries...)
-	if host == Cluster && len(asked) > 0 { // otherwise nothing needs the API
+	if host == Cluster && len(asked) > 0 { // add these queries only if some step queries the cluster anyway
 		asked = fact.Merge(asked, networkPolicyQueries(p), serviceCIDRQueries(p), healthQueries(p.Inventory))
 	}
 	if host != Cluster || !p.limited || len(asked) == 0 {
 		return asked
 	}
-	var nodes []fact.Query // for their kubelets' versions
+	var nodes []fact.Query // with -limit, query all Node objects to get the kubelet versions of the excluded hosts
 	for _, h := range p.Inventory.Nodes() {
 		nodes = append(nodes, fact.Query{Kind: fact.KindNode, Name: h.Name})
 	}
@@ -43,8 +44,8 @@ func hostQueries(p *Plan, h inventory.Host) [][]fact.Query {
 	}
 }
 
-// clusterRecord returns the control-plane nodes' record of an object or a release. It also reads
-// nodes that -limit excludes.
+// clusterRecord returns the state file entry of a Kubernetes object or Helm release. It searches
+// the state files of all control-plane nodes, including the nodes that -limit excludes.
 func (p *Plan) clusterRecord(observed Observed, id resource.ID) (fact.Record, bool) {
 	for _, h := range ControlPlane(p.Inventory) {
 		facts, _ := observed.Learnt(h.Name)
@@ -55,8 +56,9 @@ func (p *Plan) clusterRecord(observed Observed, id resource.ID) (fact.Record, bo
 	return fact.Record{}, false
 }
 
-// AddonQueries returns the API queries that depend on the hosts' records: one for each desired or
-// recorded release, and one for each object that was removed from the inventory.
+// AddonQueries returns the API queries that can only be built after the hosts' state files have
+// been read. There is one query for each Helm release in the inventory or in a state file. There is
+// also one query for each object that was removed from the inventory.
 func (p *Plan) AddonQueries(observed Observed) []fact.Query {
 	var queries []fact.Query
 	shared, wanted := p.index().ClusterState(observed), map[resource.ID]bool{}
@@ -78,7 +80,8 @@ func (p *Plan) AddonQueries(observed Observed) []fact.Query {
 	return queries
 }
 
-// networkPolicyQueries queries the NetworkPolicies if kinstall's network would not enforce them.
+// networkPolicyQueries returns the query that lists NetworkPolicies, if kinstall manages the pod
+// network and policy enforcement is off. The plan then warns that these policies have no effect.
 func networkPolicyQueries(p *Plan) []fact.Query {
 	if !p.Inventory.Kubernetes() || !p.Inventory.Network.Bridged() || p.Inventory.Network.Policies || p.Dismantles() {
 		return nil

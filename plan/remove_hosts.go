@@ -27,9 +27,11 @@ func (p *Plan) Forget(hosts []string) *Plan {
 	return other
 }
 
-// Departures returns the hosts that control-plane nodes have recorded and the inventory no longer
-// lists, sorted by name. A plan with -limit removes no hosts. Neither does a restore, because no
-// API server could drain the nodes; the next apply removes them.
+// Departures returns the hosts to remove from the cluster, sorted by name. These are the hosts that
+// the control-plane nodes have recorded and that the inventory no longer lists.
+//
+// A plan with -limit removes no hosts. A restore removes no hosts either, because no API server is
+// available to drain them. The next apply removes them.
 func (p *Plan) Departures(observed Observed) []Departure {
 	return p.departures(p.index().ClusterState(observed))
 }
@@ -60,8 +62,9 @@ func (p *Plan) DepartureQueries(leaving []Departure) []fact.Query {
 	return queries
 }
 
-// remember returns the record that control-plane nodes keep about a host. It is empty if the host
-// was not observed.
+// remember returns the information about a host that the control-plane nodes store: its addresses,
+// SSH login and roles. kinstall needs it to remove the host after the host is deleted from the
+// inventory. The result is empty if the host was not reached.
 func (p *Plan) remember(name string, observed Observed) fact.Record {
 	o, ok := observed.Hosts[name]
 	h, _ := p.index().Host(name)
@@ -74,8 +77,8 @@ func (p *Plan) remember(name string, observed Observed) fact.Record {
 	}}
 }
 
-// Hosts returns the names of the delta's hosts: those of the plan in inventory order, then the
-// reachable hosts that are being removed.
+// Hosts returns the names of the delta's hosts. The plan's hosts come first, in inventory order.
+// They are followed by the reachable hosts that are being removed.
 func (d *Delta) Hosts() []string {
 	names := d.Plan.Hosts()
 	for _, l := range d.Leaving {

@@ -11,12 +11,12 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// reset specifies that removed hosts return to the state that they had before kinstall changed
-// them.
+// reset holds the options of `kinstall reset`, which returns hosts to the state that they had
+// before kinstall changed them.
 type reset struct {
 	resource.Reset
-	hosts []inventory.Host // hosts to remove, even if they are not recorded
-	all   bool             // the whole cluster is uninstalled, so no remaining host needs an update
+	hosts []inventory.Host // hosts that the user named; they are removed even if the control-plane nodes have no record of them
+	all   bool             // true if the whole cluster is uninstalled
 }
 
 // Reset returns a plan that also restores removed hosts to their original state. The reset applies
@@ -29,7 +29,8 @@ func (p *Plan) Reset(hosts []inventory.Host, how resource.Reset) *Plan {
 }
 
 // Dismantle returns a plan that uninstalls a whole cluster and restores all hosts to their original
-// state. It queries only the hosts, each independently, because the cluster may be down.
+// state. The plan queries each host on its own and does not use the Kubernetes API or etcd, because
+// the cluster may be down.
 func Dismantle(inv *inventory.Inventory, how resource.Reset) *Plan {
 	p := &Plan{Inventory: inv, reset: &reset{Reset: how, all: true}}
 	for _, h := range inv.Hosts {
@@ -41,8 +42,8 @@ func Dismantle(inv *inventory.Inventory, how resource.Reset) *Plan {
 // Dismantles reports whether the plan uninstalls the whole cluster.
 func (p *Plan) Dismantles() bool { return p.reset != nil && p.reset.all }
 
-// named adds the hosts that the user named, with their SSH settings, to the list of hosts to
-// remove. The initial list comes from the control-plane nodes' records.
+// named adds the hosts that the user named to leaving, which is the list of hosts to remove. If a
+// host is already in the list, named only attaches its host block, which has the SSH settings.
 func (r *reset) named(leaving []Departure) []Departure {
 	if r == nil {
 		return leaving

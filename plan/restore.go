@@ -22,21 +22,26 @@ func (p *Plan) Restore(s resource.Snapshot) *Plan {
 	return other
 }
 
-// RevisionBump is the minimum distance between a restored etcd's revision and any revision that
-// clients may have seen. Clients must never see the same revision with different content. etcd's
-// own guide uses this value, which covers more than a week at 1500 writes a second.
+// RevisionBump is the amount by which a restore raises etcd's revision above any revision that
+// clients may have seen, at a minimum. Without it, clients could see the same revision twice with
+// different content. The value comes from etcd's documentation, and is more than a week of writes
+// at 1500 writes a second.
 const RevisionBump = 1_000_000_000
 
-// maxBumps limits the search for the number of revision bumps (see RevisionBump) that an
-// interrupted restore used. A cluster that is restored daily for years stays below this limit.
+// maxBumps limits a search in etcdRestores. To resume an interrupted restore, that function must
+// find out which multiple of RevisionBump the restore used, so it tries each multiple up to this
+// limit. A cluster that is restored daily for years stays below the limit.
 const maxBumps = 2000
 
-// etcdRestores computes each member's restore, in inventory order.
+// etcdRestores returns the restore operation for each etcd member, in inventory order.
 //
-// A new cluster token gives the restored cluster a new ID, so members with leftover data can't
-// join. The token is derived from the snapshot, the revision bump and the hosts' previous cluster
-// ID. A resumed restore can therefore recognize the members that are already restored, and give the
-// remaining members the same token.
+// The restored cluster gets a new cluster token, and therefore a new cluster ID. This prevents
+// members with old data from joining it.
+//
+// The token is not random. It is derived from the snapshot, the revision bump and the previous
+// cluster ID. After an interruption, the next restore can therefore compute the same token. It
+// recognizes the members that are already restored, and restores the remaining members with that
+// token.
 func (p *Plan) etcdRestores(observed Observed) []resource.EtcdRestore {
 	inv := p.Inventory
 	seed := resource.EtcdSnapshot{Snapshot: *p.restores, Members: map[string][]string{}, Directory: inv.Etcd.DataDir, Owner: hardening.EtcdUser, Log: layout.LogDirectory(inv)}

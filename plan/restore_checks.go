@@ -21,7 +21,7 @@ import (
 // checkBackup returns the reasons why the backup can't be restored to this cluster.
 func (p *Plan) checkBackup() []Problem {
 	if p.restores.Contents == nil {
-		return nil // reported by backupRisks
+		return nil // backupRisks warns that the backup could not be checked
 	}
 	problems := p.checkBackupVersions()
 	if p.backupSharesNoCA() && !p.restores.AllowOtherCluster {
@@ -39,8 +39,9 @@ func (p *Plan) restoreCommand(args ...string) string {
 
 func (p *Plan) backupArgument() string { return model.ShellWord(cmp.Or(p.restores.Path, "BACKUP")) }
 
-// checkBackupVersions applies the rules of an upgrade to the data: no downgrade of a minor
-// version, and no skipped minor version.
+// checkBackupVersions compares the Kubernetes and etcd versions that wrote the backup with the
+// versions in the inventory. The rules are the same as for an upgrade: the inventory's minor
+// version must be the same as the backup's, or one higher.
 func (p *Plan) checkBackupVersions() []Problem {
 	inv, contents := p.Inventory, p.restores.Contents
 	var problems []Problem
@@ -65,11 +66,11 @@ func (p *Plan) checkBackupVersions() []Problem {
 }
 
 // backupSharesNoCA reports whether the backup has no CA and no service account key in common with
-// pki.dir. It returns false if the backup's CAs are unknown. A rotation alone does not cause this,
-// because it replaces only one of these keys at a time.
+// the pki directory. This suggests that the backup is from another cluster, because a rotation
+// replaces only one of these keys at a time. It returns false if the backup's CAs are unknown.
 func (p *Plan) backupSharesNoCA() bool {
 	contents := p.restores.Contents
-	if !p.Inventory.Kubernetes() { // its only CA may have been rotated
+	if !p.Inventory.Kubernetes() { // an etcd-only cluster has a single CA, so one rotation would make its backups look foreign
 		return false
 	}
 	if contents.ServiceAccountKey != "" && contents.ServiceAccountKey == p.serviceAccountKey() {
@@ -86,7 +87,8 @@ func (p *Plan) backupSharesNoCA() bool {
 	return known
 }
 
-// backupLacksCA reports whether the pods in the backup distrust a current Kubernetes CA.
+// backupLacksCA reports whether the current Kubernetes CA has a key that the backup does not
+// contain. The restored pods would not trust certificates that this key signed.
 func (p *Plan) backupLacksCA() bool {
 	if p.restores.Contents == nil {
 		return false
@@ -115,8 +117,8 @@ func (p *Plan) serviceAccountKey() string {
 	return ""
 }
 
-// publicKeysIn returns the public keys of the certificates in a PEM bundle. A CA is
-// identified by its key, so a renewed certificate is the same CA.
+// publicKeysIn returns the public keys of the certificates in a PEM bundle. Callers compare CAs by
+// key, so that a CA with a renewed certificate still counts as the same CA.
 func publicKeysIn(bundle []byte) []string {
 	var keys []string
 	for block, rest := pem.Decode(bundle); block != nil; block, rest = pem.Decode(rest) {

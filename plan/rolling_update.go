@@ -10,25 +10,27 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Turn is the update of one member in a rolling update of a running cluster. It starts when the
-// group's rollout allows it. The member's new files are put in place during this update, and not
-// earlier.
+// Turn is the update of one member of a rolling update group. A member is one service on one host,
+// such as etcd on a control-plane node. The update starts when the group allows this member to
+// change. The member's new files are written only then, and not earlier.
 type Turn struct {
 	Step  StepID // the unit, static pod or certificate
 	Group string
-	// Parts are the steps that write the member's inputs, in execution order. A part without a
-	// change was written by an earlier apply that ended before the member passed its health check.
+	// Parts are the steps that write the files that the service reads, in execution order. The list
+	// may include a step without a change. An earlier apply already wrote that step's file, but
+	// ended before the service passed its health check.
 	Parts []StepID
-	// Kept are the files whose previous content is saved on the host, for a rollback if the member
-	// fails its health check.
+	// Kept lists the files whose previous content is saved on the host. They are rolled back if the
+	// service fails its health check.
 	Kept []KeptFile
-	// Owned are the directories whose owner this update changes, with their previous owners.
+	// Owned lists the directories that get a new owner in this update. Each entry has the previous
+	// owner, for a rollback.
 	Owned []resource.Directory
-	// Down means that the member is not running now. Unchanged means that nothing is written or
-	// restarted.
+	// Down is true if the service is not running now. Unchanged is true if the update only runs the
+	// health checks, and writes or restarts nothing.
 	Down, Unchanged bool
-	// Inconclusive means that the checks can pass although the change breaks nodes (see
-	// rollout.Member).
+	// Inconclusive is true if this member's health checks can pass even if the change breaks nodes.
+	// Such a member can't be the canary of its group. See rollout.Member.
 	Inconclusive bool
 }
 
@@ -41,18 +43,20 @@ type KeptFile struct {
 	Secret bool   // the saved copy is deleted as soon as no rollback needs it
 }
 
-// turns returns the members that need a rolling update: those that are running or have run before.
-// New members start without waiting, because the other members may need them.
+// turns returns a Turn for each changed service that needs a rolling update. These are the services
+// that are running or have run before. A new instance starts without waiting, because the existing
+// instances may need it.
 //
-// A member that runs but has never passed a health check needs no rolling update. After an
-// unfinished first installation, runtimes and load balancers may run without any API server. Their
-// checks of nodes or the endpoint would wait for later steps.
+// A running service needs no rolling update if it has never passed a health check. For example,
+// after an unfinished first installation, container runtimes and load balancers may run without any
+// API server. Their health checks need the API, so they would wait for steps that come later.
 //
-// A member with an expired certificate, as after a year without power, does not count as running.
-// All such members change at once, because none of them could pass a peer check.
+// A service with an expired certificate counts as not running. This can happen after a year without
+// power. All such instances change at once, because each would otherwise wait for the other
+// instances to be healthy.
 func (d *Delta) turns() []Turn {
 	ended := d.expiredCertificates()
-	living, changes := map[string]bool{}, false // living is keyed by group
+	living, changes := map[string]bool{}, false // living holds the groups with an instance that is running and has been healthy
 	for i := range d.Items {
 		item := &d.Items[i]
 		r := item.Step.Rollout
@@ -102,7 +106,7 @@ func (d *Delta) turns() []Turn {
 			claim(id)
 		}
 		turn.keep(d.Items[i], facts)
-		if turn.Unchanged { // a file that last passed a health check needs no saved copy
+		if turn.Unchanged { // a file needs no saved copy if its current content has already passed a health check
 			turn.Kept = slices.DeleteFunc(turn.Kept, func(f KeptFile) bool { return f.Found == f.Served })
 		}
 		turns = append(turns, turn)
@@ -110,10 +114,12 @@ func (d *Delta) turns() []Turn {
 	return turns
 }
 
-// inputsWithoutTurn returns the input files of members that restart without a rolling update: etcd
-// during a restore, and the control plane while the API is down. Such a member can share a file,
-// such as a CA certificate, with a member that depends on it. If the file became part of that
-// member's rolling update, the two members would wait for each other.
+// inputsWithoutTurn returns the steps that must not become part of any Turn. These steps write the
+// files of services that restart without a rolling update: etcd during a restore, and the control
+// plane while the API is down.
+//
+// Such a service may share a file, such as a CA certificate, with a second service that waits for
+// it. If the file were written in the second service's Turn, each service would wait for the other.
 func (d *Delta) inputsWithoutTurn() map[StepID]bool {
 	inputs := map[StepID]bool{}
 	add := func(s *Step) {
@@ -136,8 +142,8 @@ func (d *Delta) inputsWithoutTurn() map[StepID]bool {
 	return inputs
 }
 
-// expiredCertificates is a set of steps: expired certificates, and units that failed to renew their
-// own certificate.
+// expiredCertificates is a set of step IDs. It holds the steps of expired certificates, and the
+// steps of units that renew their own certificate but let it expire.
 type expiredCertificates map[StepID]bool
 
 func (d *Delta) expiredCertificates() expiredCertificates {
@@ -157,19 +163,20 @@ func (d *Delta) expiredCertificates() expiredCertificates {
 	return ended
 }
 
-// servedBy reports whether a member presents an expired certificate.
+// servedBy reports whether the service that a step manages uses an expired certificate.
 func (ended expiredCertificates) servedBy(member *Step) bool {
 	if pod, ok := member.Resource.(resource.StaticPod); ok && pod.Name == layout.APIServerPod && ended[NewStepID(member.Host, resource.Certificate{Path: APIServerCertificate}.ID())] {
-		return true // the API server reloads this certificate, so it is not an input
+		return true // this certificate is not among the pod's inputs, because the API server reloads it without a restart
 	}
 	return ended[member.ID()] || slices.ContainsFunc(resource.InputsOf(member.Resource), func(input resource.Input) bool { return ended[NewStepID(member.Host, input.ID())] })
 }
 
 func (d *Delta) byStep() map[StepID]*Item { return model.ItemsByID(d.Items) }
 
-// reloadBalancers reloads the load balancers in which an interrupted apply left an API server
-// drained. The plan corrects the configuration file, but a running load balancer still uses the
-// configuration without that server.
+// reloadBalancers plans a reload of each load balancer that still excludes an API server. An apply
+// removes an API server from the load balancers during that server's update, and may be interrupted
+// before it adds the server again. Correcting the configuration file is not enough, because a
+// running load balancer reads the file only on a reload.
 func (d *Delta) reloadBalancers() {
 	for i := range d.Items {
 		step := d.Items[i].Step
@@ -191,10 +198,12 @@ func (d *Delta) reloadBalancers() {
 	}
 }
 
-// withoutUnreadyNode returns a step's rollout without the Ready check of the step's node, if that
-// node is not Ready before the change. The node may need this step to become Ready: a kubelet needs
-// its runtime, and the API server's image needs Docker. With the check, an interrupted installation
-// could never finish. Kubelets always keep the check, and a final health check covers all nodes.
+// withoutUnreadyNode returns the rollout of a step. If the step's node is not Ready before the
+// change, it removes the check that the node is Ready afterwards.
+//
+// Such a node may need later steps to become Ready. For example, the kubelet starts only after the
+// container runtime. The check would then fail, and an interrupted installation could never finish.
+// The kubelet's own step always keeps the check, and a final health check covers all nodes.
 func (d *Delta) withoutUnreadyNode(step Step) *Rollout {
 	if d.staysReady(step.Host) || step.Resource.ID() == layout.UnitID(KubeletUnit) {
 		return step.Rollout
@@ -244,8 +253,8 @@ func (t *Turn) keep(item Item, facts fact.Set) {
 	}
 }
 
-// Node is a node of the execution graph. It is either one item, or one member's update (a Turn)
-// with the steps that write the member's inputs.
+// Node is a node of the execution graph, not a Kubernetes node. It is either a single item, or a
+// Turn. A Turn consists of a service's step and the steps that write the service's files.
 type Node struct {
 	// Items are in execution order. If Turn is set, Items holds the steps of Turn.Parts and then
 	// the member's own step. Otherwise there is a single item.
@@ -265,7 +274,7 @@ func (d *Delta) Graph() []Node {
 	at := map[StepID]int{}         // index of each step's node
 	owner := map[StepID]*Turn{}    // maps each step in Turn.Parts to its Turn
 	byMember := map[StepID]*Turn{} // maps each member's step to its Turn
-	var items map[StepID]*Item     // built only if there are parts
+	var items map[StepID]*Item     // built only if some Turn has parts
 	for i := range d.Turns {
 		turn := &d.Turns[i]
 		byMember[turn.Step] = turn
@@ -279,7 +288,7 @@ func (d *Delta) Graph() []Node {
 	for _, item := range d.Items {
 		id := item.Step.ID()
 		if owner[id] != nil {
-			continue // added with its member's node
+			continue // this step is added below, to the node of its Turn
 		}
 		node := Node{Turn: byMember[id]}
 		if node.Turn != nil {
@@ -310,9 +319,10 @@ func (d *Delta) Graph() []Node {
 	return nodes
 }
 
-// operatorFirst makes host and cluster steps wait for the files on the local machine. Without the
-// lock file or the CAs, the changes on hosts could not be reproduced. The exception is the deletion
-// of an old CA, which runs last (see removeOldCALast).
+// operatorFirst makes all host and cluster steps wait for the steps on the local machine. The lock
+// file and the CAs must be saved first, because a later apply could not reproduce the changes on
+// the hosts without them. The only exception is the deletion of an old CA, which runs last (see the
+// ordering rule forget-ca).
 func operatorFirst(nodes []Node) {
 	var operator []int
 	for i, node := range nodes {
@@ -327,10 +337,12 @@ func operatorFirst(nodes []Node) {
 	}
 }
 
-// breakCycles removes the edges that would make a member's update (a Turn) wait for itself. For
-// example, a unit has a package and a configuration file as inputs, and the package waits for the
-// file. When a rolling update changes the file, the package is already installed, so that edge is
-// not needed.
+// breakCycles removes the edges that would make a Turn wait for itself.
+//
+// For example, a unit waits for a package, and the package waits for the unit's configuration file.
+// If the file is written in the unit's Turn, the Turn and the package wait for each other. The edge
+// from the package to the Turn can be removed, because the package is already installed when a
+// rolling update runs.
 func (d *Delta) breakCycles(nodes []Node) {
 	for i := range nodes {
 		if nodes[i].Turn == nil || len(nodes[i].Turn.Parts) == 0 {

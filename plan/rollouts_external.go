@@ -18,10 +18,12 @@ import (
 // finish before they are evicted.
 const workerReadyTimeout = 2 * time.Minute
 
-// checkExternalNetwork adds Ready checks to the rolling updates of runtimes and kubelets
-// when the user provides the pod network. A node that was Ready must be Ready again. Any
-// other node is updated without that check, because it may lack a CNI plugin, and does not
-// count as proof that the change works.
+// checkExternalNetwork adds node Ready checks to the rolling updates of container runtimes and
+// kubelets, if the user provides the pod network. A node that is Ready before its update must be
+// Ready afterwards.
+//
+// A node that is not Ready gets no such check, because it may still lack a CNI plugin. Its update
+// therefore proves nothing, and the node can't be the canary.
 func (d *Delta) checkExternalNetwork() {
 	if d.Plan.Inventory.Network.Bridged() || len(d.Turns) == 0 {
 		return
@@ -46,14 +48,14 @@ func (d *Delta) checkExternalNetwork() {
 			if turn.Group == model.GroupWorkerKubelets && d.Upgrade == nil {
 				r.Timeout = workerReadyTimeout
 			}
-		} else if !h.Has(inventory.RoleMaster) || model.ControlPlaneRuns(d.Observed, h.Name) { // excludes new control-plane nodes, because the canary may wait for their API servers
+		} else if !h.Has(inventory.RoleMaster) || model.ControlPlaneRuns(d.Observed, h.Name) { // a new control-plane node must not wait for the canary, because the canary may wait for that node's API server
 			unchecked = append(unchecked, turn)
 		}
 		step.Rollout = &r
 	}
 	var hosts []string
 	for _, turn := range unchecked {
-		turn.Inconclusive = anyChecked // if no node is checked, there is no canary to wait for, and batches keep their size
+		turn.Inconclusive = anyChecked // if no node has a Ready check, there is no canary to wait for, so update the nodes in the usual batches
 		hosts = append(hosts, items[turn.Step].Step.Host)
 	}
 	if len(hosts) > 0 {
@@ -75,7 +77,9 @@ func (d *Delta) expectsReady(turn Turn, items map[StepID]*Item) bool {
 	case node.Ready:
 		return true
 	}
-	// An interrupted apply may have broken the node with a file that is not recorded yet.
+	// The node is not Ready, but an interrupted apply may be the cause: it wrote a kubelet file
+	// that never passed a health check. In that case the node must become Ready, unless it only
+	// lacks its network plugin.
 	resumed := slices.ContainsFunc(turn.Parts, func(part StepID) bool { return items[part].Change.Action == resource.NoOp })
 	return resumed && node.Exists && !strings.Contains(node.Message, "NetworkPluginNotReady")
 }

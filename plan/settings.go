@@ -15,28 +15,30 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// This file enforces inventory.ChangeRules. The functions in settings_*.go read the current
-// value of a setting from the hosts and the API. They need no record of an earlier
-// inventory, so they work from any directory and on clusters of earlier versions.
+// This file enforces inventory.ChangeRules, which define the settings that can't change or that
+// cause harm when they change. The functions in settings_*.go read the current value of each
+// setting from the hosts and the API. They need no copy of the previous inventory, so they work
+// from any directory and on clusters that earlier versions of kinstall installed.
 
 // Disruption is a setting change that apply makes although it can cause harm.
 type Disruption struct {
 	Problem
-	Setting string // as in inventory.ChangeRule
+	Setting string // the setting's name, as in inventory.ChangeRule
 	Impact  inventory.Impact
 	Hosts   []string // hosts on which the setting changes; empty for a cluster-wide setting
 }
 
 // settingChange is a setting whose value in the cluster differs from that in the inventory.
 type settingChange struct {
-	setting         string // as in inventory.ChangeRule
-	host            string // Cluster for a setting of the whole cluster
-	current, wanted string // "" for none
-	// prepared is true if an immutable setting may change. The change is then reported as a
-	// disruption. This is the case if the user has followed the rule's procedure, or if the plan
-	// undoes an edit on the host.
+	setting         string // the setting's name, as in inventory.ChangeRule
+	host            string // the host on which the setting differs, or Cluster for a cluster-wide setting
+	current, wanted string // the values in the cluster and in the inventory; "" if the setting is not set
+	// prepared is true if the change is allowed although the setting is immutable. It is allowed if
+	// the user has followed the documented procedure for the setting, or if the plan only undoes a
+	// manual edit on the host. The change is then reported as a disruption instead of a problem.
 	prepared bool
-	// If set, text replaces the generated description of a disruption, or the reason for a refusal.
+	// The optional field text replaces the default message: the description of a disruption, or the
+	// reason why the change is refused.
 	text string
 }
 
@@ -44,19 +46,21 @@ type settingChange struct {
 type settingsCheck struct {
 	*Delta
 	inventory *inventory.Inventory
-	// api holds the answers of the running cluster. Delta.Observed has none during a restore.
+	// api holds the facts from the cluster's API and etcd. They are kept here because
+	// Delta.Observed does not have them during a restore.
 	api fact.Set
 	// inUse is false until a first installation has created objects in the cluster.
 	inUse bool
 }
 
-// checkSettings adds a problem for each immutable setting that changes, and removes the problems
-// that only follow from that change. If no immutable setting changes, it adds the disruptions.
+// checkSettings adds a problem for each immutable setting that changes. It also removes other
+// problems that are only symptoms of that change. If no immutable setting changes, it sets
+// Delta.Disruptions to the allowed changes that can cause harm.
 func (d *Delta) checkSettings(api fact.Set) {
 	c := settingsCheck{Delta: d, inventory: d.Plan.Inventory, api: api}
 	c.inUse = c.clusterInUse()
 	changes := c.clusterName()
-	if len(changes) == 0 { // with a different name, the hosts may belong to another cluster
+	if len(changes) == 0 { // compare the other settings only if the name matches, because the hosts may otherwise belong to another cluster
 		changes = slices.Concat(c.serviceCIDRs(), c.podCIDRs(), c.domain(), c.etcdDataDirs(), c.nodeSettings(), c.clusterDisruptions())
 	}
 	var refusals []Problem
@@ -112,8 +116,8 @@ func (s settingChange) causes(p Problem) bool {
 	return false
 }
 
-// settingDisruptions describes accepted changes. Hosts with the same change share one
-// disruption.
+// settingDisruptions returns a Disruption for each allowed setting change. If several hosts have
+// the same change, they share one Disruption.
 func settingDisruptions(changes []settingChange) []Disruption {
 	var distinct []settingChange
 	hosts := map[settingChange][]string{}
@@ -159,13 +163,14 @@ func someHosts(names []string) string {
 	return model.Enumerate(names)
 }
 
-// settingQueries returns the queries for settings that a host's resources don't reveal.
+// settingQueries returns the additional queries that are needed to read a host's current settings.
+// The queries of the host's resources don't collect these facts.
 func settingQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 	queries := etcdDataDirQueries(inv, h)
 	if h.IsNode() {
 		queries = append(queries, fact.Query{Kind: fact.KindCondition, Name: checkpointsQuery, Script: checkpointPolicies})
 	}
-	if h.Has(inventory.RoleMaster) { // also if the plan removes the file
+	if h.Has(inventory.RoleMaster) { // read the file even if the plan removes it, to see which identity providers are lost
 		queries = append(queries, fact.Query{Kind: fact.KindFile, Name: layout.AuthenticationFile, Content: true})
 	}
 	return queries
@@ -182,7 +187,7 @@ func (c settingsCheck) clusterInUse() bool {
 		}
 		manifest, _ := c.found(h.Name, layout.ManifestPath(layout.APIServerPod))
 		if len(facts.Host.State.Resources) == 0 && strings.Contains(manifest, "kinstall.io/inputs") {
-			return true // the state file is lost, so assume the worst
+			return true // an API server is installed but the state file is lost, so assume that the cluster is in use
 		}
 	}
 	return false
@@ -203,7 +208,8 @@ func (c settingsCheck) found(host, path string) (content string, ok bool) {
 	return string(file.Content), err == nil && file.HasContent
 }
 
-// planned returns the content that the plan has for a file or manifest, "" for none.
+// planned returns the content that the plan gives to a file or static pod manifest on a host. It
+// returns "" if the plan has no such file.
 func (c settingsCheck) planned(host, path string) string {
 	for _, s := range c.Plan.index().ByHost[host] {
 		switch r := s.Resource.(type) {

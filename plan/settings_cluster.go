@@ -15,8 +15,9 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// clusterName detects a renamed cluster: all reachable hosts agree on a name that differs from the
-// inventory's. CheckOwner reports individual hosts of another cluster.
+// clusterName reports a change of the cluster's name. It does so only if all reachable hosts have
+// recorded the same name, and that name differs from the inventory's. If only some hosts have
+// another name, preflight.CheckOwner reports them.
 func (c settingsCheck) clusterName() []settingChange {
 	name := ""
 	for i := range c.inventory.Hosts {
@@ -57,9 +58,10 @@ func serviceCIDRQueries(p *Plan) []fact.Query {
 	return []fact.Query{{Kind: fact.KindServiceCIDRs}}
 }
 
-// serviceCIDRs compares the Service ranges with the default ServiceCIDR object. The flags of the
-// API servers are used only if the object is unknown. A flag may specify a range that the cluster
-// never adopted, and the plan must be able to correct such a flag.
+// serviceCIDRs compares the inventory's Service ranges with the cluster's default ServiceCIDR
+// object. It uses the API servers' flags only if that object could not be read. The flags are less
+// reliable: a flag may set a range that the cluster never adopted, and the plan must be able to
+// correct such a flag.
 func (c settingsCheck) serviceCIDRs() []settingChange {
 	wanted := []string{c.inventory.Cluster.ServiceCIDR.String(), ""}
 	if c.inventory.DualStack() {
@@ -76,7 +78,9 @@ func (c settingsCheck) serviceCIDRs() []settingChange {
 		if i >= len(current) || current[i] == wanted[i] {
 			continue
 		}
-		// Earlier versions allowed a different prefix length, which changes no Service address.
+		// Earlier versions of kinstall allowed a change of the prefix length. Accept a range that
+		// the API servers already use and that differs only in that length, because no Service
+		// address changes.
 		if address, _, _ := strings.Cut(current[i], "/"); configured && strings.HasPrefix(wanted[i], address+"/") {
 			continue
 		}
@@ -85,8 +89,9 @@ func (c settingsCheck) serviceCIDRs() []settingChange {
 	return changes
 }
 
-// domain reads the cluster domain from the issuer of service account tokens. An issuer with a
-// different format was set by hand, and apiServerDisruptions reports it.
+// domain reports a change of the cluster domain. It reads the current domain from the API servers'
+// flag --service-account-issuer. If the issuer has an unexpected format, someone set it by hand,
+// and apiServerDisruptions reports it instead.
 func (c settingsCheck) domain() []settingChange {
 	issuers := c.apiServerFlag("service-account-issuer")
 	if !c.inUse || len(issuers) == 0 || slices.Contains(issuers, component.ServiceAccountIssuer(c.inventory)) {
@@ -102,12 +107,12 @@ func (c settingsCheck) domain() []settingChange {
 // podFamily holds the pod settings of one IP family.
 type podFamily struct {
 	rangeSetting, subnetSetting string
-	wanted                      netip.Prefix // invalid if the cluster lacks the family
+	wanted                      netip.Prefix // the inventory's pod range; invalid if the cluster does not use this IP family
 	subnet                      func(AddressRow) string
 }
 
-// podCIDRs compares the subnets of nodes with the address plan. A pod range can change as
-// long as it contains all subnets.
+// podCIDRs compares the current pod subnet of each node with its planned subnet. The cluster's pod
+// range may change, as long as the new range contains all current subnets.
 func (c settingsCheck) podCIDRs() []settingChange {
 	var changes []settingChange
 	for i, f := range []podFamily{
@@ -119,8 +124,9 @@ func (c settingsCheck) podCIDRs() []settingChange {
 	return changes
 }
 
-// podFamilyChanges returns one change if the pod range changes, and otherwise the changes of
-// individual subnets. index is the position of the IP family in a node's podCIDRs.
+// podFamilyChanges compares the pod settings of one IP family. If the cluster's pod range changes,
+// it returns only that change. Otherwise it returns a change for each node whose subnet differs.
+// The parameter index is the position of the IP family in a node's podCIDRs.
 func (c settingsCheck) podFamilyChanges(index int, f podFamily) []settingChange {
 	ofRange := func(current string) []settingChange {
 		change := settingChange{setting: f.rangeSetting, host: Cluster, current: current}
@@ -142,7 +148,7 @@ func (c settingsCheck) podFamilyChanges(index int, f podFamily) []settingChange 
 		if index < len(subnets) {
 			current = subnets[index]
 		}
-		subnet, _ := netip.ParsePrefix(current) // invalid for a family that the node lacks
+		subnet, _ := netip.ParsePrefix(current) // the prefix is invalid if the node has no subnet of this IP family
 		switch {
 		case current == f.subnet(row):
 		case assigned && current == "":
@@ -153,7 +159,7 @@ func (c settingsCheck) podFamilyChanges(index int, f podFamily) []settingChange 
 			changes = append(changes, settingChange{setting: f.subnetSetting, host: h.Name, current: current, wanted: f.subnet(row), prepared: !assigned})
 		}
 	}
-	if _, err := c.api.ServiceCIDRs(); !known && c.inUse && err != nil { // the pod network is external, and the API does not answer
+	if _, err := c.api.ServiceCIDRs(); !known && c.inUse && err != nil { // no subnets are known, because the pod network is external and the API does not answer; compare the ranges instead
 		if ranges := c.podRanges(); index < len(ranges) && !ranges[index].Overlaps(f.wanted) {
 			return ofRange(ranges[index].String())
 		}
@@ -163,9 +169,12 @@ func (c settingsCheck) podFamilyChanges(index int, f podFamily) []settingChange 
 
 var cniSubnet = regexp.MustCompile(`"subnet": "([^"]+)"`)
 
-// nodeSubnets returns the subnets of a node's pods. It reads them from the Node object, or else
-// from a CNI configuration that is about to change. The result assigned is false if the API is
-// known to have no subnets for the node, as after `kubectl delete node`.
+// nodeSubnets returns the current pod subnets of a node. It reads them from the Node object. If
+// that object has none, it reads them from the host's CNI configuration, which is available only if
+// the plan changes that file.
+//
+// The second result is false if the API answered and has no subnets for the node, as after `kubectl
+// delete node`.
 func (c settingsCheck) nodeSubnets(host string) (subnets []string, assigned bool) {
 	node, err := c.api.Node(host)
 	if len(node.PodCIDRs) > 0 || !c.inUse {
@@ -190,8 +199,8 @@ func (c settingsCheck) podRange(subnet netip.Prefix) string {
 
 var masqueradedRange = regexp.MustCompile(`POSTROUTING -s (\S+) ! -d \S+ -j MASQUERADE$`)
 
-// podRanges returns the current pod ranges, IPv4 first, from the first host that reveals
-// them in its kube-proxy configuration or its firewall rules.
+// podRanges returns the cluster's current pod ranges, IPv4 first. It reads them from a host's
+// kube-proxy configuration and firewall rules, and uses the first host that has any.
 func (c settingsCheck) podRanges() []netip.Prefix {
 	for _, h := range c.reachedHosts() {
 		config, _ := c.found(h.Name, layout.KubeProxyConfig)
@@ -218,14 +227,15 @@ func (c settingsCheck) podRanges() []netip.Prefix {
 // sameDataDirQuery names the query that runs sameDataDir.
 const sameDataDirQuery = "same-etcd-data-dir"
 
-// sameDataDir prints a line if the data directory in etcd's unit file ($1) and the one in
-// the inventory ($2) are two paths of one directory.
+// sameDataDir is a script that prints "same" if two different paths lead to the same etcd data, for
+// example through a symbolic link. The first path is the data directory in etcd's unit file ($1).
+// The second path is the inventory's data directory ($2).
 const sameDataDir = `current=$(sed -n 's/^ExecStart=.*"--data-dir=\([^"]*\)".*/\1/p' "$1")
 [ -n "$current" ] && [ "$current" != "$2" ] && inode=$(stat -L -c %d:%i -- "$current/member") &&
 [ "$inode" = "$(stat -L -c %d:%i -- "$2/member")" ] && echo same`
 
-// etcdDataDirQueries returns the queries for a member's data directory. They also go to members
-// that -limit excludes.
+// etcdDataDirQueries returns the queries that find an etcd host's current data directory. They also
+// run on the etcd hosts that -limit excludes.
 func etcdDataDirQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 	if !h.Has(inventory.RoleEtcd) {
 		return nil
@@ -236,8 +246,10 @@ func etcdDataDirQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query
 	}
 }
 
-// etcdDataDirs accepts a new data directory only if it holds the member's data. A copy that
-// was made while the member kept running is outdated. A restore writes the data itself.
+// etcdDataDirs reports the etcd hosts whose data directory changes. The change is allowed only if
+// the new directory already has the member's current data. A copy does not count while etcd still
+// runs with the old directory, because the copy is outdated. A restore needs no check, because it
+// writes the data itself.
 func (c settingsCheck) etcdDataDirs() []settingChange {
 	if c.Plan.restores != nil {
 		return nil
@@ -264,6 +276,7 @@ func (c settingsCheck) etcdDataDirs() []settingChange {
 		}
 		changes = append(changes, change)
 	}
-	// Members move one at a time, with -limit.
+	// The user moves the data of one member at a time, and applies with -limit. During such a move,
+	// don't report the excluded members.
 	return slices.DeleteFunc(changes, func(s settingChange) bool { return moving && !c.Plan.index().Covers(s.host) })
 }

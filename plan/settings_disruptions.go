@@ -34,7 +34,8 @@ func (c settingsCheck) clusterDisruptions() []settingChange {
 		if c.inventory.Balances(h.Name) && c.oldPort(h.Name) != 0 {
 			changes = append(changes, settingChange{setting: "load_balancer.port", host: Cluster, current: strconv.Itoa(c.oldPort(h.Name)), wanted: strconv.Itoa(c.inventory.LoadBalancer.Port)})
 		}
-		// A limited plan deletes no objects.
+		// Don't report the removal of CoreDNS with -limit, because such a plan deletes no
+		// Kubernetes objects.
 		if _, deployed := c.Observed.Facts(h.Name).Host.State.Record(string(component.DNSDeployment)); deployed && c.inventory.DNS.Kind != component.DNSCoreDNS && !c.Plan.limited {
 			changes = append(changes, settingChange{setting: "dns.kind", host: Cluster, current: component.DNSCoreDNS, wanted: c.inventory.DNS.Kind})
 		}
@@ -42,7 +43,8 @@ func (c settingsCheck) clusterDisruptions() []settingChange {
 	return changes
 }
 
-// hostDisruptions compares addresses and roles with the control-plane nodes' host records.
+// hostDisruptions reports the hosts that get a new address or lose a role. It reads the previous
+// addresses and roles from the state files of the control-plane nodes.
 func (c settingsCheck) hostDisruptions() []settingChange {
 	var changes []settingChange
 	for _, master := range c.inventory.With(inventory.RoleMaster) {
@@ -71,7 +73,7 @@ func (c settingsCheck) hostDisruptions() []settingChange {
 // the host.
 func (c settingsCheck) apiServerDisruptions(host string) []settingChange {
 	current, ok := c.found(host, layout.ManifestPath(layout.APIServerPod))
-	if !ok || commandFlag(current, "service-account-issuer") == "" { // a damaged manifest
+	if !ok || commandFlag(current, "service-account-issuer") == "" { // skip a manifest that is unchanged or damaged
 		return nil
 	}
 	wanted := c.planned(host, layout.ManifestPath(layout.APIServerPod))
@@ -114,8 +116,9 @@ func missingFrom(list, values []string) []string {
 	return slices.DeleteFunc(slices.Clone(values), func(value string) bool { return slices.Contains(list, value) })
 }
 
-// removedSANs finds names and addresses that an API server's new certificate lacks. They
-// come from cert_sans, the endpoint, and the load balancer's hosts and virtual IP.
+// removedSANs reports the names and addresses that an API server's current certificate has and its
+// new certificate lacks. The new certificate gets them from cert_sans, the endpoint, and the load
+// balancer's hosts and virtual IP.
 func (c settingsCheck) removedSANs(h *inventory.Host) []settingChange {
 	content, _ := c.found(h.Name, APIServerCertificate)
 	certificate, err := resource.ParseCertificate([]byte(content))
@@ -124,7 +127,7 @@ func (c settingsCheck) removedSANs(h *inventory.Host) []settingChange {
 	}
 	current := slices.Clone(certificate.DNSNames)
 	for _, address := range certificate.IPAddresses {
-		if !address.IsLoopback() { // only the node's own load balancer used it
+		if !address.IsLoopback() { // ignore loopback addresses, because only the node's own load balancer used them
 			current = append(current, address.String())
 		}
 	}
@@ -140,8 +143,9 @@ func (c settingsCheck) removedSANs(h *inventory.Host) []settingChange {
 		text: fmt.Sprintf("the API server certificate loses %s (see cluster.endpoint, cluster.cert_sans and load_balancer)", model.Enumerate(removed))}}
 }
 
-// oidcDisruptions compares the identity providers in the AuthenticationConfiguration, which
-// comes from oidc blocks or from config_file.
+// oidcDisruptions reports the identity providers that are removed or changed in a host's
+// AuthenticationConfiguration. That file is generated from the inventory's oidc blocks, or copied
+// from config_file.
 func (c settingsCheck) oidcDisruptions(host string) []settingChange {
 	content, differs := c.found(host, layout.AuthenticationFile)
 	var current, wanted apiserverv1.AuthenticationConfiguration
@@ -177,11 +181,12 @@ func (c settingsCheck) oidcDisruptions(host string) []settingChange {
 	return changes
 }
 
-// firstDeletedSnapshot matches the number in the backup script that limits retention. With the
-// snapshots sorted newest first, the number is the position of the first snapshot to delete.
+// firstDeletedSnapshot matches `tail -n +N` in the backup script. The script lists the snapshots
+// newest first, and deletes them from position N on. It therefore keeps N-1 snapshots.
 var firstDeletedSnapshot = regexp.MustCompile(`tail -n \+(\d{1,9})`)
 
-// backupRetention finds a lower limit for the snapshots on an etcd member.
+// backupRetention reports a change if the inventory keeps fewer snapshots than the backup script on
+// an etcd host keeps now.
 func (c settingsCheck) backupRetention(host string) []settingChange {
 	script, _ := c.found(host, layout.BackupScript)
 	match := firstDeletedSnapshot.FindStringSubmatch(script)

@@ -16,8 +16,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// nodeSettings compares the files on each host with the planned files. The planned files include
-// the settings of pools and host blocks, so it does not matter where a value is set.
+// nodeSettings reports the changed kubelet, container runtime and network settings of each host. It
+// compares the files on the host with the planned files. It therefore detects a change whether the
+// value is set for the cluster, for a pool or in a host block.
 func (c settingsCheck) nodeSettings() []settingChange {
 	var changes []settingChange
 	for _, h := range c.reachedHosts() {
@@ -80,13 +81,16 @@ func checkpointedPolicy(facts fact.Set, file string) string {
 	return ""
 }
 
-// kubeletChanges accepts a change once the kubelet is stopped and its checkpoint is removed.
+// kubeletChanges reports the changes of immutable kubelet settings on a node. Such a change is
+// allowed only after the user has stopped the kubelet and removed the setting's checkpoint file, if
+// there is one.
 func (c settingsCheck) kubeletChanges(h *inventory.Host, facts fact.Set) []settingChange {
 	const unitFile = layout.UnitDirectory + "/" + KubeletUnit
 	unit, unitDiffers := c.found(h.Name, unitFile)
 	text, configDiffers := c.found(h.Name, layout.KubeletConfig)
-	// If the file matches the plan, the user's settings are enough to check the checkpoints. A plan
-	// without changes then decodes no file.
+	// Decode the configuration file only if it differs from the plan, so that a plan without
+	// changes decodes no YAML. If the file matches, the inventory's settings are enough for the
+	// comparison with the checkpoint files.
 	wantedConfig, currentConfig := h.Kubelet.Settings, h.Kubelet.Settings
 	if configDiffers {
 		wantedConfig, currentConfig = decodeYAML(c.planned(h.Name, layout.KubeletConfig)), decodeYAML(text)
@@ -118,7 +122,8 @@ type runtimeSetting struct {
 	fallback string
 }
 
-// runtimeChanges accepts a change of the runtime's storage once the runtime is stopped.
+// runtimeChanges reports the changes of the container runtime's storage settings on a host. Such a
+// change is allowed only if the runtime is stopped, or if it undoes a manual edit.
 func (c settingsCheck) runtimeChanges(host string, facts fact.Set) []settingChange {
 	runtime := component.RuntimeOf(c.inventory)
 	file, decode, keys := layout.ContainerdConfig, decodeTOML, []runtimeSetting{

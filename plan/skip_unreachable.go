@@ -11,11 +11,11 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Postponed is a change that is not made because it depends on an unreachable host, or because such
-// a host depends on the current state.
+// Postponed is a change that this apply does not make because a host is unreachable. Either the
+// change needs that host, or the change could break that host.
 type Postponed struct {
 	Item   Item
-	Reason string // "huashan may still use it"
+	Reason string // for example, "huashan may still use it"
 }
 
 // SkipUnreachable returns a plan that continues without unreachable hosts. See Delta.Later.
@@ -36,7 +36,8 @@ func (d *Delta) Skipped() []string {
 	return slices.DeleteFunc(d.Plan.Hosts(), func(host string) bool { return d.Unreachable[host] == nil })
 }
 
-// subjectHost returns the host that a cluster-wide step concerns, or "".
+// subjectHost returns the host that a cluster-wide resource is about, such as the host of a Node
+// object or of a health check. It returns "" if there is no such host.
 func subjectHost(r resource.Resource) string {
 	switch r := r.(type) {
 	case resource.Node:
@@ -47,9 +48,9 @@ func subjectHost(r resource.Resource) string {
 	return ""
 }
 
-// postpone skips the unreachable hosts. A change that could harm those hosts, or that is unsafe
-// without them, moves to Later together with its dependents. The remaining steps lose their edges
-// to skipped steps.
+// postpone implements -skip-unreachable. It moves a change from Items to Later if the change could
+// harm an unreachable host, or is unsafe without that host. The steps that depend on such a change
+// move too. It then removes the dependencies on moved steps from the remaining steps.
 func (d *Delta) postpone() {
 	missing := d.Skipped()
 	if len(missing) == 0 {
@@ -70,7 +71,7 @@ func (d *Delta) postpone() {
 		_, isGate := item.Step.Resource.(resource.Gate)
 		switch reason, waits := reasons[id]; {
 		case waits && isGate, isGate && d.Unreachable[subjectHost(item.Step.Resource)] != nil:
-		case waits && item.Change.Action == resource.NoOp: // the file is written but unverified, so it must not be recorded
+		case waits && item.Change.Action == resource.NoOp: // an earlier apply wrote this file, but it has not passed a health check, so drop the step instead of recording the file
 		case waits:
 			d.Later = append(d.Later, Postponed{item, reason.text})
 		default:
@@ -91,7 +92,7 @@ func (d *Delta) postpone() {
 	d.Turns = slices.DeleteFunc(d.Turns, func(t Turn) bool { return !here[t.Step] })
 }
 
-// TooFew returns the problems that report too few reachable hosts to continue.
+// TooFew returns a problem if too few hosts are reachable to continue with -skip-unreachable.
 func (d *Delta) TooFew() []Problem {
 	inv := d.Plan.Inventory
 	switch len(d.Skipped()) {
@@ -136,7 +137,8 @@ func (d *Delta) TooFew() []Problem {
 	return problems
 }
 
-// excludeFromGates restricts cluster-wide gates to the reachable hosts.
+// excludeFromGates changes the cluster-wide health checks so that they ignore the unreachable
+// hosts.
 func (d *Delta) excludeFromGates(missing []string) {
 	away := func(host string) bool { return slices.Contains(missing, host) }
 	for i := range d.Items {
@@ -160,10 +162,10 @@ func (d *Delta) excludeFromGates(missing []string) {
 	}
 }
 
-// postponement says why a step must wait.
+// postponement holds the reason why a step is postponed.
 type postponement struct {
 	text string
-	root string // the display name of the change that caused the postponement
+	root string // the display name of the first postponed change, which the dependent steps name as their reason
 }
 
 // directlyPostponed returns the changes that unreachable hosts block directly.
@@ -175,13 +177,14 @@ func (d *Delta) directlyPostponed(missing []string) map[StepID]postponement {
 			reasons[id] = postponement{fmt.Sprintf(format, args...), strings.Join([]string{strings.Trim(step.Host, "()"), string(step.Resource.ID().Kind()), step.Resource.ID().Name()}, " ")}
 		}
 	}
-	stays := map[StepID]bool{} // drop-ins whose deletion is not postponed, because they must be gone when their unit restarts
+	stays := map[StepID]bool{} // systemd drop-ins; their deletion is not postponed, because they must be gone when their unit restarts
 	for _, ids := range model.DropIns(d.Items) {
 		for _, id := range ids {
 			stays[id] = true
 		}
 	}
-	// A host's deletions are postponed together if they include a service that other hosts may use.
+	// If any deletion on a host removes a service that other hosts may use, postpone all deletions
+	// on that host.
 	served := map[string]bool{Cluster: true}
 	for _, item := range d.Items {
 		if orphan, ok := item.Step.Resource.(resource.Orphan); ok {
@@ -209,7 +212,7 @@ func (d *Delta) directlyPostponed(missing []string) map[StepID]postponement {
 				hold(item.Step, "the API server of %s needs the same encryption keys as the others", master)
 			}
 		case resource.EtcdRemoval:
-			if model.RemovesLate(d.members, r) { // the removal of the member's service is postponed too
+			if model.RemovesLate(d.members, r) { // the deletion of this member's etcd service is postponed, so the member must stay in etcd too
 				hold(item.Step, "%s may still use it", names)
 			}
 		case resource.AuthorityFile:
@@ -292,8 +295,10 @@ func (d *Delta) unupgradedAPIServer(item Item) string {
 }
 
 // postponeDependents also postpones every step that depends on a postponed step. A service and the
-// files of its rolling update are postponed together. A health check still runs if only an update
-// of an existing resource is postponed.
+// files of its rolling update are always postponed together.
+//
+// A health check is postponed only if it depends on a postponed creation or on another postponed
+// health check. If only an update is postponed, the resource exists and can still be checked.
 func (d *Delta) postponeDependents(reasons map[StepID]postponement) {
 	turns, created := map[StepID]*Turn{}, map[StepID]bool{}
 	for _, item := range d.Items {
@@ -313,7 +318,7 @@ func (d *Delta) postponeDependents(reasons map[StepID]postponement) {
 		reasons[id] = because
 		return true
 	}
-	for more := len(reasons) > 0; more; { // repeat, because a step may wait for a later item
+	for more := len(reasons) > 0; more; { // repeat until nothing changes, because a step may depend on a step that comes later in Items
 		more = false
 		for _, item := range d.Items {
 			if item.Change.Action == resource.NoOp {

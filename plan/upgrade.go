@@ -55,8 +55,8 @@ func (u *Upgrade) Title() string {
 	return word + " of " + strings.Join(all, ", ")
 }
 
-// upgraded compares the observed versions with the target. ok is false if all hosts have the target
-// version.
+// upgraded describes the version change of one piece of software, given the versions that the hosts
+// have. ok is false if all hosts already have the wanted version.
 func upgraded(name string, found []model.HostVersion, wanted string) (u Upgraded, ok bool) {
 	u = Upgraded{Name: name, To: wanted}
 	for _, version := range model.DistinctVersions(found) {
@@ -111,8 +111,9 @@ func (p *Plan) upgrade(o Observed) *Upgrade {
 // kubernetes reports whether the version of Kubernetes changes.
 func (u *Upgrade) kubernetes() bool { return u != nil && u.Software[0].Name == kubernetesName }
 
-// skewFixed warns about components that already have the target version and are newer than an API
-// server. The upgrade fixes that skew, because it starts with the API servers.
+// skewFixed warns about components that already have the target minor version while an API server
+// is still older. Such a version skew is not supported, but it does not block the upgrade. The
+// upgrade fixes the skew, because it changes the API servers first.
 func (p *Plan) skewFixed(o Observed) []string {
 	servers := p.index().Versions(o, model.APIServerVersion())
 	if len(servers) == 0 {
@@ -131,7 +132,9 @@ func (p *Plan) skewFixed(o Observed) []string {
 	return risks
 }
 
-// LaterQueries returns the additional cluster queries that depend on the observed versions.
+// LaterQueries returns the cluster queries that only a minor upgrade of Kubernetes needs. They find
+// the deprecated APIs in use and the pods of the nodes to drain. Call it after the hosts were
+// observed, because it needs their versions.
 func (p *Plan) LaterQueries(o Observed) []fact.Query {
 	u := p.upgrade(o)
 	if u == nil || !u.minor {
@@ -177,8 +180,8 @@ func (p *Plan) deprecated(o Observed) []string {
 	return risks
 }
 
-// check reports version changes that are not allowed. If the upgrade is allowed, check reports the
-// problems that must be fixed first.
+// check returns the problems that block an upgrade. These are version changes that are not allowed,
+// and conditions that must be fixed first, such as too little disk space.
 func (u *Upgrade) check(p *Plan, o Observed) []Problem {
 	if u == nil {
 		return nil
@@ -190,7 +193,7 @@ func (u *Upgrade) check(p *Plan, o Observed) []Problem {
 	skew := preflight.CheckSkew(p.index(), o)
 	problems = append(problems, skew...)
 	if len(skew) > 0 {
-		return problems // a different version must be applied first
+		return problems // skip the other checks, because the user must apply a different version first
 	}
 	if u.minor {
 		problems = append(problems, preflight.CheckLeftOut(p.index(), o)...)

@@ -9,12 +9,12 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// adjustKubeletRollouts adjusts the rollouts of kubelets that change version. For a minor upgrade,
-// the node is drained.
+// adjustKubeletRollouts extends the rolling updates of the kubelets whose version changes. For a
+// minor upgrade, it adds a drain of the node.
 //
-// A kubelet identifies static pods by a hash of their fields, and the hash differs between
-// versions. Upgrading a control-plane kubelet may therefore restart the control plane on that node,
-// so that kubelet also gets the static pods' health checks.
+// On a control-plane node, it also adds the health checks of the static pods, because the new
+// kubelet may restart those pods. A kubelet identifies a static pod by a hash of its fields, and
+// different kubelet versions may compute different hashes.
 func (d *Delta) adjustKubeletRollouts() {
 	if !d.Upgrade.kubernetes() {
 		return
@@ -49,7 +49,7 @@ func (d *Delta) adjustKubeletRollouts() {
 			rollout.Before = append(rollout.Before, pod.Before...)
 			rollout.Drains = append(rollout.Drains, pod.Drains...)
 			for _, check := range pod.After {
-				if check.Kind != resource.CheckProcess { // the pod may keep its old process
+				if check.Kind != resource.CheckProcess { // don't require a new process, because the new kubelet may leave the pod running
 					rollout.After = append(rollout.After, check)
 				}
 			}

@@ -23,16 +23,16 @@ func PodViewQueries(inv *inventory.Inventory, host inventory.Host, peers ...stri
 	api, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.APIIndex)
 	dns := "-"
 	if inv.DNS.Kind == component.DNSCoreDNS {
-		address, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.DNSIndex) // Compile has checked the size
+		address, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.DNSIndex) // cannot fail, because Compile has checked that the range is large enough
 		dns = address.String()
 	}
 	name := component.NetworkCheck + ".kube-system.svc." + strings.TrimSuffix(inv.Cluster.Domain, ".")
 	return []fact.Query{{Kind: fact.KindPodView, Name: component.CheckPods, Args: append([]string{api.String(), dns, name}, peers...)}}
 }
 
-// PodPeer returns the address that a host's check pod must reach. This is the address of the pod on
-// the next Ready node in name order, so that all pods form a ring. It returns "" if there is no
-// other pod.
+// PodPeer returns the address that the network check pod on a host must be able to reach. This is
+// the address of the check pod on the next Ready node, in the order of node names. The last node
+// uses the first node, so the checks form a ring. It returns "" if there is no other check pod.
 func PodPeer(cluster fact.Set, host string) string {
 	pods, _ := cluster.Pods(component.CheckPods)
 	pods = slices.DeleteFunc(slices.Clone(pods), func(p fact.ClusterPod) bool {
@@ -66,12 +66,13 @@ func (u Unusable) String() string {
 	return "cluster DNS: " + u.Text
 }
 
-// Unusable returns the observed failures that keep pods from working: first for the nodes, in
-// inventory order, then for cluster DNS. Hosts that were not queried are skipped.
+// Unusable returns the observed failures that keep pods from working. The failures of nodes come
+// first, in inventory order, followed by a failure of cluster DNS. Hosts that were not queried are
+// skipped.
 //
-// With an external network, nodes and cluster DNS may still be waiting for that network, which is
-// not a failure. Without kube-proxy, Service addresses are checked only once they work on some
-// node.
+// If the user provides the pod network, nodes and cluster DNS may still be waiting for that
+// network. This is not a failure. Without kube-proxy, the user's replacement may not be installed
+// yet, so Service addresses are checked only if they work on at least one node.
 func (p *Plan) Unusable(o Observed) []Unusable {
 	inv := p.Inventory
 	pods, err := o.Cluster.Pods(component.CheckPods)
@@ -95,8 +96,9 @@ func (p *Plan) Unusable(o Observed) []Unusable {
 		}
 	}
 	dns, dnsKnown := o.Cluster.Pods(DNSPods)
-	// If the DNS Service does not have the address that the kubelets use, an unanswered query does
-	// not indicate a network fault.
+	// Pods send DNS queries to the address that the kubelets are configured with. If the DNS
+	// Service has a different address, the queries fail even on a healthy network, so don't report
+	// a network fault.
 	service, _ := o.Cluster.DNSService()
 	served = served && !otherServiceRange(inv, service)
 	available := dnsKnown == nil && slices.ContainsFunc(dns, func(p fact.ClusterPod) bool { return p.Ready })
@@ -164,8 +166,9 @@ func droppedHint(inv *inventory.Inventory) string {
 	return firewall + "that blocks the network's tunnels, on a host or between hosts (docs/guides/networks.md)"
 }
 
-// verifyUnusable makes apply recheck the nodes and workloads whose pods don't work. It plans no
-// change, because no file that kinstall writes would fix them.
+// verifyUnusable adds a health check for each node on which pods don't work, and for cluster DNS if
+// it is down. It plans no change, because none of the files that kinstall writes would fix these
+// failures.
 func (d *Delta) verifyUnusable() {
 	unusable := d.Plan.Unusable(d.Observed)
 	if len(unusable) == 0 {

@@ -8,13 +8,17 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Waits returns the direct dependencies of each change and gate, in item order. Unchanged steps are
-// replaced by their own dependencies. An edge that another path implies is omitted if a bounded
-// search finds that path. The search stays within the hosts at both ends of the edge.
+// Waits returns, for each change and health check, the steps that it directly waits for, in the
+// order of Items. If a step waits for an unchanged step, the result lists the dependencies of the
+// unchanged step instead.
+//
+// Redundant edges are left out: if A waits for B and B waits for C, the edge from A to C is
+// omitted. The search for such paths is limited in length and to the hosts of the two steps, so
+// some redundant edges may remain.
 func (d *Delta) Waits() map[StepID][]StepID { return newWaits(d).names() }
 
-// WaitsWithRules returns the result of Waits, and the ordering rule behind each of its edges. An edge
-// that is a plain Prerequisite has no entry in rules.
+// WaitsWithRules returns the result of Waits, and the ordering rule that added each edge. An edge
+// that no rule added (see Prerequisite) has no entry in the second map.
 func (d *Delta) WaitsWithRules() (waits map[StepID][]StepID, rules map[StepID]map[StepID]*Rule) {
 	w := newWaits(d)
 	rules = map[StepID]map[StepID]*Rule{}
@@ -26,8 +30,8 @@ func (d *Delta) WaitsWithRules() (waits map[StepID][]StepID, rules map[StepID]ma
 	return w.names(), rules
 }
 
-// rules returns, for each remaining edge of a step, the first rule that added the edge. The rule
-// may have added it directly or through an unchanged step.
+// rules maps each direct dependency of step i to the first ordering rule that added it. A rule also
+// counts if it made step i wait for an unchanged step that has this dependency.
 func (w *waits) rules(i int, added []order.Edges) map[StepID]*Rule {
 	found := map[StepID]*Rule{}
 	for _, edges := range added {
@@ -51,7 +55,8 @@ func (w *waits) rules(i int, added []order.Edges) map[StepID]*Rule {
 	return found
 }
 
-// names returns the remaining edges of all changes and gates.
+// names returns the result of Waits. It converts the indices in w.cut to step IDs, and leaves out
+// unchanged steps.
 func (w *waits) names() map[StepID][]StepID {
 	waits := map[StepID][]StepID{}
 	for i, before := range w.cut {
@@ -72,10 +77,10 @@ type waits struct {
 	items  []Item
 	at     map[StepID]int
 	rank   []int   // topological rank, higher than that of all dependencies; 0 means not visited
-	before [][]int // changes and gates that a step waits for, also through unchanged steps; sorted
-	cut    [][]int // the field before, without the edges that other paths imply
+	before [][]int // for each step, the changes and health checks that it waits for, also through unchanged steps; sorted
+	cut    [][]int // the same lists as in the field before, without redundant edges
 	ranked []int   // all steps, sorted by rank
-	seen   []int   // the last search that visited each step
+	seen   []int   // for each step, the ID of the last search that visited it
 }
 
 func newWaits(d *Delta) *waits {
@@ -97,7 +102,8 @@ func newWaits(d *Delta) *waits {
 
 func (w *waits) counts(i int) bool { return w.items[i].Change.Action != resource.NoOp }
 
-// visit ranks a step after its dependencies, and collects the changes and gates among them.
+// visit gives step i a higher rank than all its dependencies. It also sets w.before[i] to the
+// changes and health checks that the step waits for.
 func (w *waits) visit(i int) {
 	if w.rank[i] != 0 {
 		return
@@ -124,14 +130,14 @@ func (w *waits) visit(i int) {
 	w.rank[i] = len(w.ranked)
 }
 
-// longWalk limits the number of steps that one search visits. When a search reaches the limit,
-// edges are kept even if another path may imply them.
+// longWalk limits the number of steps that one search for redundant edges visits. After the limit
+// is reached, the remaining edges are kept, even if they are redundant.
 const longWalk = 4096
 
 // reduced returns the transitive reduction of a step's dependencies.
 func (w *waits) reduced(i int) []int {
 	all := slices.Clone(w.before[i])
-	slices.SortFunc(all, func(a, b int) int { return w.rank[b] - w.rank[a] }) // highest rank first, so that no entry depends on an earlier entry
+	slices.SortFunc(all, func(a, b int) int { return w.rank[b] - w.rank[a] }) // highest rank first, so that each step comes before the steps that it depends on
 	walk, lowest, steps := w.rank[i], w.rank[all[len(all)-1]], 0
 	var kept []int
 	for _, b := range all {
@@ -159,8 +165,9 @@ func (w *waits) reduced(i int) []int {
 	return kept
 }
 
-// near reports whether a search may visit a step. The step must belong to a host at either end of
-// the edge, to the cluster, or to the local machine.
+// near reports whether the search for a path between the steps from and to may pass through the
+// given step. That step must be on the same host as one of the two, or belong to the cluster or the
+// local machine.
 func (w *waits) near(step, from, to int) bool {
 	place := w.items[step].Step.Host
 	return place == w.items[from].Step.Host || place == w.items[to].Step.Host || place == Cluster || place == Operator

@@ -9,16 +9,17 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// refuseWrongMachines reports machines that were installed as another host of this cluster. This
-// happens when two addresses are swapped. All other problems are dropped, because the swap causes
-// them, and their hints would rename the machine or delete its data.
+// refuseWrongMachines reports each machine that was installed under a different host name of this
+// cluster. This happens when two addresses are swapped in the inventory. It then drops all other
+// problems. They are only symptoms of the swap, and following their hints would rename the machine
+// or delete its data.
 func (d *Delta) refuseWrongMachines() {
 	byHostKey := d.hostsByKey()
 	var problems []Problem
 	check := func(name, address string, o Observation) {
 		other := d.installedAs(name, o, byHostKey)
 		renamed := func(l Departure) bool { return l.Name == other && l.Address == address && !l.Forgotten }
-		if other == "" || len(d.Problems) > 0 && slices.ContainsFunc(d.Leaving, renamed) { // checkDepartures explains a rename
+		if other == "" || len(d.Problems) > 0 && slices.ContainsFunc(d.Leaving, renamed) { // the host was only renamed, which checkDepartures already reports
 			return
 		}
 		problems = append(problems, Problem{Host: name, Summary: fmt.Sprintf("the machine at %s was installed as host %q of this cluster", address, other),
@@ -50,7 +51,8 @@ func (d *Delta) installedAs(name string, o Observation, byHostKey map[string][]s
 	if o.Err != nil || state.Cluster != d.Plan.Inventory.Cluster.Name || len(state.Resources) == 0 {
 		return ""
 	}
-	// Earlier versions did not record the name.
+	// Earlier versions of kinstall did not record the host's name in the state file. In that case,
+	// get the name from the machine's certificates, or else from its SSH host key.
 	found := state.Host
 	if found == "" {
 		found = d.nameInCertificates(name, o)
@@ -64,8 +66,9 @@ func (d *Delta) installedAs(name string, o Observation, byHostKey map[string][]s
 	return found
 }
 
-// nameInCertificates returns the host that a machine's etcd or kubelet certificate was issued
-// to, or "". It sees only the certificates that the named host should have.
+// nameInCertificates returns the host name in a machine's etcd or kubelet certificate, or "". It
+// looks only at the certificate paths that the plan has for the given host name, because no other
+// certificates were read.
 func (d *Delta) nameInCertificates(name string, o Observation) string {
 	for _, s := range d.Plan.index().ByHost[name] {
 		if _, issued := o.Facts.Host.State.Record(string(s.Resource.ID())); !issued {
@@ -75,7 +78,7 @@ func (d *Delta) nameInCertificates(name string, o Observation) string {
 		switch r := s.Resource.(type) {
 		case resource.Certificate:
 			if r.Path == layout.EtcdPeerCert || r.Path == layout.KubeletCert || r.Path == layout.KubeletClientCert {
-				file, _ := o.Facts.File(r.Path) // without content it is skipped below
+				file, _ := o.Facts.File(r.Path) // if the file could not be read, parsing fails below and the certificate is skipped
 				pem = file.Content
 			}
 		case resource.RotatedCertificate:
