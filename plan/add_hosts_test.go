@@ -15,9 +15,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Adding a worker changes one line of /etc/hosts, and of its copy, on each existing host. Some pod
-// networks also list all hosts in their configuration. With such a network, only the network
-// daemons restart.
+// When a worker is added, each existing host gets one more line in /etc/hosts and in kinstall's
+// copy of that file. Some pod networks also list all hosts in their configuration. With such a
+// network, the network daemons restart, but nothing else does.
 func TestAddingAWorkerBarelyChangesOtherHosts(t *testing.T) {
 	all := networks()
 	all["routes"] = inventory.Network{Kind: inventory.NetworkRoutes}
@@ -26,8 +26,8 @@ func TestAddingAWorkerBarelyChangesOtherHosts(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		with := without(load(t, "lab"))
 		with.Network = all[name]
-		// Make the new host sort last, so that the others keep their subnets as they would with a
-		// lock file.
+		// Give the new host a name that sorts last. Subnets are assigned in name order, so the
+		// other hosts then keep their subnets, as they would with a lock file.
 		with.Hosts[slices.IndexFunc(with.Hosts, func(h inventory.Host) bool { return h.Name == "huashan" })].Name = "yandang"
 		before := map[StepID]resource.Resource{}
 		for _, s := range compile(t, without(with, "yandang")).Steps {

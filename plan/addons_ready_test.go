@@ -8,7 +8,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// The ready-made add-ons need no edits, and one cluster can use all of them together.
+// The example add-ons in inventories/addons compile without edits, even if one cluster uses all of
+// them.
 func TestReadyMadeAddonsCompile(t *testing.T) {
 	files, err := filepath.Glob("../inventories/addons/*.yaml")
 	if err != nil || len(files) == 0 {

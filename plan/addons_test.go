@@ -141,8 +141,9 @@ func TestDuplicateAddonObject(t *testing.T) {
 	}
 }
 
-// addonDelta diffs add-ons against the given API responses and the resource IDs that the hosts have
-// recorded.
+// addonDelta returns the delta of a cluster with these add-ons, and the action of each step. The
+// parameter answers holds the API's responses. The parameter recorded lists the resource IDs in the
+// host's state file.
 func addonDelta(t *testing.T, addons []*inventory.Addon, answers map[fact.Key]any, recorded ...string) (*Delta, map[string]resource.Action) {
 	t.Helper()
 	inv := load(t, "single")
@@ -172,7 +173,8 @@ func addonDelta(t *testing.T, addons []*inventory.Addon, answers map[fact.Key]an
 	return d, actions
 }
 
-// If the API does not respond, an object is identified by its resource ID.
+// If the API does not respond, object UIDs are unknown. kinstall then uses only the resource IDs in
+// the state file to decide which objects were removed from the inventory.
 func TestAddonOrphans(t *testing.T) {
 	d, actions := addonDelta(t, []*inventory.Addon{{Name: "shop", Manifests: []string{"/shop.yaml"}}}, nil,
 		"object:apps/v1beta2/Deployment/shop/web", "object:v1/Namespace/shop/shop", "object:apps/v1/Deployment/other/web", "object:v1/PersistentVolumeClaim/shop/data")
@@ -211,7 +213,7 @@ func TestUnrenderedChartPostponesDeletions(t *testing.T) {
 	}
 }
 
-// Hosts are removed in the usual order while an add-on is blocked or failing.
+// An add-on that is blocked or failing does not delay the removal of a host.
 func TestHostRemovalIgnoresAddons(t *testing.T) {
 	gate := &Step{Host: Cluster, Resource: component.AddonGate("shop", nil)}
 	web := &Step{Host: Cluster, Resource: resource.Object{APIVersion: "v1", Kind: "ConfigMap", Name: "web", Addon: true, Owner: "shop"}}

@@ -16,8 +16,8 @@ const (
 	goodWebhook = "apiVersion: v1\nkind: Config\nclusters: [{name: a, cluster: {server: https://audit.example.com}}]\ncontexts: [{name: a, context: {cluster: a, user: a}}]\ncurrent-context: a\nusers: [{name: a, user: {token: hush}}]\n"
 )
 
-// withPolicies compiles a single control-plane node with additional blocks. files maps the local
-// file names in the inventory to their content.
+// withPolicies compiles an inventory with one control-plane node and the given additional HCL
+// blocks. The parameter files maps each local file that the blocks name to its content.
 func withPolicies(t *testing.T, blocks string, files map[string]string) (*Plan, string) {
 	t.Helper()
 	text, err := os.ReadFile("../inventories/single.hcl")
@@ -84,8 +84,8 @@ func TestPolicyFiles(t *testing.T) {
 	}
 }
 
-// Policy files are copied unchanged to control-plane nodes and mounted. A change restarts the API
-// servers.
+// Policy files are copied unchanged to the control-plane nodes and mounted into the API server
+// pods. Changing a policy file restarts the API servers.
 func TestPolicyFilesAreCopiedAndMounted(t *testing.T) {
 	p, problem := withPolicies(t, `
 audit {

@@ -120,8 +120,8 @@ func TestOIDCProviders(t *testing.T) {
 	}
 }
 
-// If a user's file has settings for anonymous requests, they are kept. Otherwise kinstall adds its
-// limits.
+// If the user's authentication configuration has settings for anonymous requests, kinstall keeps
+// them. Otherwise kinstall adds its own limits on anonymous requests.
 func TestUserAuthenticationConfiguration(t *testing.T) {
 	const block = "authentication {\n  config_file = \"authn.yaml\"\n}\n"
 	const jwt = "jwt:\n- issuer: {url: https://id.example.com, audiences: [a]}\n  claimMappings:\n    username: {expression: \"'x:' + claims.sub\"}\n"
@@ -148,8 +148,8 @@ func TestUserAuthenticationConfiguration(t *testing.T) {
 	}
 }
 
-// Static tokens and ABAC policies are installed only if the inventory allows them, and the
-// hardening rules then fail.
+// Static tokens and ABAC policies are installed only if the inventory explicitly allows them. The
+// hardening rules that forbid them then fail.
 func TestInsecureAccess(t *testing.T) {
 	const tokens = "authentication {\n  token_file = \"tokens.csv\"\n  allow_static_tokens = true\n}\n"
 	const policies = "authorization {\n  abac_policy_file = \"abac.jsonl\"\n  allow_abac = true\n}\n"

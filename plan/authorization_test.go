@@ -43,8 +43,8 @@ authorization {
 }
 `
 
-// The Node and RBAC authorizers are always present. Webhooks are in their configured positions, and
-// only root can read their kubeconfigs.
+// The API server always uses the Node and RBAC authorizers. Each webhook authorizer is at the
+// position in the list that the inventory sets. Only root can read a webhook's kubeconfig.
 func TestAuthorizationWebhooks(t *testing.T) {
 	files := map[string]string{"late.yaml": goodWebhook, "early.yaml": strings.TrimSuffix(strings.Replace(goodWebhook, "hush", "hush2", 1), "\n")}
 	for _, version := range versions() {
@@ -110,8 +110,8 @@ func TestAuthorizationWebhooks(t *testing.T) {
 	}
 }
 
-// A webhook before RBAC receives only users' requests. Cluster components therefore keep working
-// while the webhook is down.
+// An authorization webhook that runs before RBAC receives only the requests of users, not those of
+// cluster components. The components therefore keep working while the webhook is down.
 func TestWebhooksSkipClusterComponents(t *testing.T) {
 	resources := &authorizationv1.ResourceAttributes{Verb: "get", Resource: "pods"}
 	path := func(path string) *authorizationv1.NonResourceAttributes {

@@ -46,8 +46,9 @@ func TestChangesWithAutoRollback(t *testing.T) {
 	}
 }
 
-// A file that is read at boot and could make a host unreachable is written last. The same change
-// must first succeed on the running host.
+// Some network changes could make a host unreachable. Such a change must first succeed on the
+// running host, where it can be rolled back automatically. Only then is the file written that
+// repeats the change at boot.
 func TestBootFilesWaitForChangesWithAutoRollback(t *testing.T) {
 	checked := 0
 	for name, inv := range variants(t) {
@@ -71,7 +72,7 @@ func TestBootFilesWaitForChangesWithAutoRollback(t *testing.T) {
 				file = layout.SysctlMinimumFile
 			}
 			if file == "" || !item.RevertsItself() || step == resource.NewID("sysctl", component.ForwardingV6) ||
-				inv.Network.Kind == inventory.NetworkOpenVSwitch && step.Kind() == resource.KindRoute { // the switch's unit sets this route
+				inv.Network.Kind == inventory.NetworkOpenVSwitch && step.Kind() == resource.KindRoute { // the systemd unit that configures Open vSwitch sets this route at boot
 				continue
 			}
 			if !slices.Contains(before[NewStepID(item.Step.Host, resource.NewID("file", file))], item.Step.ID()) {

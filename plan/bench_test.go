@@ -107,7 +107,7 @@ func (testCA) Stage(string) resource.Stage { return "" }
 func (a testCA) Exists(string) bool { return true }
 
 func (testCA) EncryptionKeys() map[string]resource.EncryptionKeyFile {
-	// The simulated hosts use the same key as the golden case with encryption.
+	// Use the encryption key that the golden test inventory with encryption names.
 	return map[string]resource.EncryptionKeyFile{"2026-11": {Length: 32, Fingerprint: resource.Fingerprint(make([]byte, 32))}}
 }
 
@@ -153,7 +153,7 @@ func (a testCA) issue(t testing.TB, c resource.Certificate) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return bytes.Clone(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})) // no spare capacity, as if read from a host
+	return bytes.Clone(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})) // copy to an exact-size slice, so that it uses as much memory as a file that was read from a host
 }
 
 // installed returns the observed state of hosts that match the plan. It omits all facts that the
@@ -270,7 +270,8 @@ func settle(t testing.TB, facts fact.Set, r resource.Resource, a testCA) {
 	}
 }
 
-// sizes are the numbers of workers. The time per host must be about the same for all sizes.
+// sizes are the numbers of workers that the benchmarks use. The time per host must be about the
+// same for all sizes.
 var sizes = []int{1000, 5000}
 
 // onLarge runs a benchmark for each network and size, and reports the cost per host.
@@ -339,8 +340,8 @@ func BenchmarkScripts(b *testing.B) {
 	})
 }
 
-// scripts builds the probe scripts of some hosts. The parameter from is the index of the first
-// host, and nth is the distance between the indices.
+// scripts builds the probe scripts for every nth host of the inventory, starting at index from. It
+// returns their total size.
 func scripts(b testing.TB, p *Plan, from, nth int) (size int) {
 	for i := from; i < len(p.Inventory.Hosts); i += nth {
 		h := &p.Inventory.Hosts[i]
@@ -366,9 +367,10 @@ func BenchmarkDiff(b *testing.B) {
 }
 
 // BenchmarkPlan measures everything from loading an inventory to showing the plan, except
-// communication with hosts. It reports CPU time, wall time, and the peak heap size including the
-// observed facts. It also reports the retained size of the facts, the plan and the delta. Scripts
-// are built concurrently, as in a real run.
+// communication with hosts. Probe scripts are built concurrently, as in a real run.
+//
+// It reports CPU time, wall time, and the peak heap size including the observed facts. It also
+// reports how much memory the facts, the plan and the delta still use at the end.
 func BenchmarkPlan(b *testing.B) {
 	defer debug.SetGCPercent(debug.SetGCPercent(GCPercent))
 	onLarge(b, func(b *testing.B, inv *inventory.Inventory) {

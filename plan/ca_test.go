@@ -29,8 +29,8 @@ func warnings(t *testing.T, inv *inventory.Inventory, cas Authorities) []string 
 	return details
 }
 
-// When the key algorithm changes, an existing CA keeps its key, with a warning. Leaf certificates
-// get new keys.
+// When the inventory's key algorithm changes, an existing CA keeps its key, and kinstall shows a
+// warning. The certificates that the CA signs get new keys with the new algorithm.
 func TestCAKeepsKeyWhenAlgorithmChanges(t *testing.T) {
 	inv := load(t, "lab")
 	cas := endingAt(t, time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
@@ -53,13 +53,13 @@ func TestCAKeepsKeyWhenAlgorithmChanges(t *testing.T) {
 	}
 }
 
-// The type below simulates a pki directory whose CAs are intermediate CAs.
+// below is a simulated pki directory whose CAs are intermediate CAs, signed by a parent CA.
 type below struct{ endingAuthorities }
 
 func (below) Chain(name string) []byte { return []byte("the chain of " + name) }
 
-// With an intermediate CA, hosts verify clients with the intermediate only, and pods get the chain
-// to the root.
+// If the cluster's CA is an intermediate CA, hosts trust only that CA for client certificates. Pods
+// get the whole chain, up to the root CA.
 func TestIntermediateCAs(t *testing.T) {
 	p := compileWith(t, load(t, "lab"), below{endingAt(t, time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))})
 	parts := map[string]resource.Part{}

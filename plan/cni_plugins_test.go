@@ -9,7 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Calico overwrites some of the CNI plugins whenever its pod starts on a node.
+// With an external pod network, kinstall accepts CNI plugin binaries that differ from the ones it
+// installed. Calico, for example, overwrites some of them whenever its pod starts on a node.
 func TestExternalNetworkMayReplaceCNIPlugins(t *testing.T) {
 	replaced := fact.File{Exists: true, Type: "file", SHA256: "another build", Mode: 0o755}
 	for _, tt := range []struct {

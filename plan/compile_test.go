@@ -45,8 +45,8 @@ func (noAuthorities) Exists(string) bool { return false }
 
 func (noAuthorities) EncryptionKeys() map[string]resource.EncryptionKeyFile { return nil }
 
-// load reads the inventory of a golden case. If the case has no inventory, load reads the example
-// of the same name.
+// load reads the inventory of a golden test case in testdata/compile. If that case has no inventory
+// file, load reads the example inventory of the same name.
 func load(t testing.TB, name string) *inventory.Inventory {
 	t.Helper()
 	path := filepath.Join("testdata", "compile", name, "inventory.hcl")
@@ -366,8 +366,9 @@ func TestCompileOrder(t *testing.T) {
 	}
 }
 
-// A unit or pod waits for all its inputs. Each input is also in the plan, with the same ID and
-// content.
+// The inputs of a unit or static pod are the resources whose change restarts it, such as its
+// configuration files. Each input must be a step of the plan, with the same ID and content. The
+// unit or pod must wait for that step.
 func TestInputsArePartOfThePlan(t *testing.T) {
 	for name, inv := range variants(t) {
 		p := compile(t, inv)

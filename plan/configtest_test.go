@@ -7,8 +7,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// If a daemon can validate its configuration file, the file is validated before it is written. This
-// also applies when a load balancer drains an API server.
+// If a daemon has a command that validates its configuration file, kinstall runs that command
+// before it writes the file. This includes the temporary configuration with which a load balancer
+// drains an API server.
 func TestConfigurationFilesAreValidated(t *testing.T) {
 	tests := map[string]resource.ConfigTest{
 		"/etc/nginx/":                     resource.NginxTest,

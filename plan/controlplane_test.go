@@ -13,8 +13,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// The control plane survives the loss of the load balancer. On control-plane nodes, all components
-// use the local API server and wait for no balancer.
+// The control plane must keep working if the load balancer fails. All components on a control-plane
+// node therefore use that node's own API server, and their steps don't wait for a load balancer.
 func TestControlPlaneUsesLocalAPIServer(t *testing.T) {
 	for name, inv := range variants(t) {
 		p := compile(t, inv)

@@ -8,7 +8,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// kubectl exec works with cri-dockerd only if API servers don't pass WebSockets to kubelets.
+// With cri-dockerd, kubectl exec works only if the API servers don't forward WebSockets to the
+// kubelets. kinstall therefore turns off the feature gate ExtendWebSocketsToKubelet in the versions
+// that need it.
 func TestCRIDockerdFeatureGate(t *testing.T) {
 	const off = "ExtendWebSocketsToKubelet=false"
 	for _, tt := range []struct{ inventory, version, own, want string }{

@@ -116,7 +116,8 @@ func TestLimit(t *testing.T) {
 	}
 }
 
-// The test checks which hosts record the API objects and etcd resources in their state files.
+// The control-plane nodes record the cluster-wide resources in their state files. In an inventory
+// without Kubernetes, the etcd members record them.
 func TestHostsThatRecordClusterResources(t *testing.T) {
 	for name, want := range map[string][]string{
 		"split":          {"master-1", "master-2"},

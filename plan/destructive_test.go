@@ -36,8 +36,9 @@ func TestDestructiveChanges(t *testing.T) {
 			inv.AtRest = &inventory.AtRest{Provider: inventory.ProviderSecretbox, Resources: resources, Key: key}
 		}
 	}
-	// The helper change applies an edit to a running cluster. The functions in its last parameter
-	// modify the observed state.
+	// The helper function change returns the delta for editing the inventory of a running cluster.
+	// The cluster was installed with the edit base, and the new inventory also has the edit next.
+	// The functions in adjust modify the observed state.
 	change := func(base, next edit, adjust ...func(Observed)) func() *Delta {
 		return func() *Delta {
 			old, p := labWith(t, keys, base), labWith(t, keys, base, next)

@@ -7,7 +7,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// CoreDNS pods must run on different nodes, unless that rule could leave one of them pending.
+// CoreDNS pods are required to run on different nodes. The requirement is left out if it could
+// leave a pod without a node to run on.
 func TestDNSPodsOnDifferentNodes(t *testing.T) {
 	for _, tc := range []struct {
 		name, inventory string

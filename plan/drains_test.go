@@ -12,7 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A node is not drained if that would delete pods permanently. Cordoning the node keeps the pods.
+// A drain is refused if it would delete pods that no controller recreates. Cordoning such a node is
+// allowed, because it deletes no pods.
 func TestCheckDrains(t *testing.T) {
 	for _, c := range []struct {
 		schedule resource.Schedule
@@ -39,8 +40,8 @@ func TestCheckDrains(t *testing.T) {
 	}
 }
 
-// A disruption budget that blocks a drain is reported in advance, and an upgrade can skip the
-// drain.
+// If a PodDisruptionBudget would block the drain of a node, the plan reports that before the
+// upgrade starts. The user can then upgrade without draining.
 func TestUpgradeWithoutDrain(t *testing.T) {
 	w := living(t, loadDraft(t, upgradable(35, 4)))
 	for _, drain := range []bool{true, false} {

@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A key that an API server would reject is reported before any change, with its file and its
-// position in the inventory.
+// If an API server would reject an encryption key, kinstall reports that before it changes
+// anything. The message names the key file and the line of the inventory that refers to it.
 func TestEncryptionKeyFiles(t *testing.T) {
 	key := func(length int) string { return base64.StdEncoding.EncodeToString(make([]byte, length)) + "\n" }
 	const box, cbc = "encryption {\n  key_file = \"k\"\n}\n", "encryption {\n  provider = \"aescbc\"\n  key_file = \"k\"\n}\n"
@@ -62,7 +62,7 @@ func TestEncryptionKeyFiles(t *testing.T) {
 }
 
 // A plan contains no encryption key. The API server mounts the directory of the encryption
-// configuration and reloads the file, so a change needs no restart.
+// configuration, and reloads the file when it changes. Changing a key therefore needs no restart.
 func TestEncryptionConfigIsMountedAndReloaded(t *testing.T) {
 	a := casWithKeys{newTestCA(t), map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}}}
 	p := encrypting(t, a, "new")

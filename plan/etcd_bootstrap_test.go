@@ -14,7 +14,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// withMembers compiles the lab with the role `etcd` on the named hosts.
+// withMembers compiles the lab inventory with the role `etcd` on the named hosts.
 func withMembers(t *testing.T, a testCA, names ...string) *Plan {
 	t.Helper()
 	inv := load(t, "lab")
@@ -27,8 +27,8 @@ func withMembers(t *testing.T, a testCA, names ...string) *Plan {
 	return compileWith(t, inv, a)
 }
 
-// becomes returns the observed state of a healthy cluster that was installed with the first plan
-// (old). The caller compares this state with the second plan (next).
+// becomes returns the observed state of a healthy cluster that was installed with the plan in the
+// parameter old. The caller diffs the plan in the parameter next against this state.
 func becomes(t *testing.T, a testCA, old, next *Plan) Observed {
 	t.Helper()
 	observed := installed(t, old, a)
@@ -64,8 +64,8 @@ func becomes(t *testing.T, a testCA, old, next *Plan) Observed {
 	return observed
 }
 
-// ordered returns the delta's changes in a valid execution order. The changes of one member of a
-// rolling update stay together. A dependency cycle fails the test.
+// ordered returns the delta's changes in a valid execution order. The steps that belong to one Turn
+// of a rolling update stay together. A dependency cycle fails the test.
 func ordered(t *testing.T, d *Delta) []StepID {
 	t.Helper()
 	nodes := d.Graph()
@@ -191,8 +191,9 @@ func TestBootstrapOfJoiningEtcdMember(t *testing.T) {
 	}
 }
 
-// A member can join while a worker is down. The old member is not removed or stopped until all
-// hosts can receive the new member list.
+// When etcd moves to another host while a worker is down, the new member still joins. The old
+// member is neither removed nor stopped until the worker is back and can receive the new list of
+// etcd addresses.
 func TestEtcdMemberMovesWhileWorkerIsDown(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)

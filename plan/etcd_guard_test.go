@@ -18,7 +18,8 @@ import (
 
 const testSnapshot = "etcd-20270102T030405Z-r500.db"
 
-// etcdCase is an observed cluster of three members. master-1 has a snapshot.
+// etcdCase is the observed state of a cluster with three etcd members. The host master-1 has a
+// snapshot.
 type etcdCase struct {
 	Observed
 	members fact.EtcdMembers
@@ -72,8 +73,8 @@ func newEtcdCase(w *world, p *Plan) *etcdCase {
 	return c
 }
 
-// containsInOrder expects a string to contain the texts in this order. Without texts, the string
-// must be empty.
+// containsInOrder checks that the string got contains the given texts, in this order. If no texts
+// are given, got must be empty.
 func containsInOrder(t *testing.T, got string, texts ...string) {
 	t.Helper()
 	if len(texts) == 0 && got != "" {

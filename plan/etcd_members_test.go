@@ -15,13 +15,14 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// etcdStory describes an observed state of etcd in a compact form.
+// etcdStory is a test case: an observed state of etcd in a compact notation, and the expected
+// result.
 type etcdStory struct {
 	name string
 	// roles lists the hosts with the etcd role, out of shaolin, wudang, emei and huashan.
 	roles string
-	// list is etcd's member list, if etcd responds. The first healthy voting member is the leader.
-	// Each member has one of these forms:
+	// The field list is etcd's member list, or "" if etcd does not respond. The first healthy
+	// voting member is the leader. Each member has one of these forms:
 	//   - NAME: a member
 	//   - NAME!: a member that has served clients
 	//   - NAME@ADDRESS: a member with another address
@@ -39,8 +40,8 @@ type etcdStory struct {
 	//   - state: hosts whose state file records the etcd unit
 	//   - lived: hosts whose state file records API objects
 	data, state, lived string
-	// begun lists the members in the bootstrap files of the hosts with data. "" means that the
-	// files match the plan.
+	// The field begun is the initial member list in the bootstrap file of each host that has etcd
+	// data. If it is "", the files match the plan.
 	begun string
 	limit string
 	// elsewhere lists the hosts that were queried although the plan excludes them.

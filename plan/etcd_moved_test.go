@@ -14,7 +14,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// renumbered loads a draft in which some hosts have new addresses.
+// renumbered builds the inventory that a draft describes, and gives the named hosts new addresses.
 func renumbered(t *testing.T, d draft, hosts ...string) *inventory.Inventory {
 	inv := loadDraft(t, d)
 	for i, h := range inv.Hosts {

@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Every etcd client certificate belongs to an etcd user or a member. No worker has the certificate
-// of a user with the root role.
+// Every etcd client certificate identifies either a known etcd user or an etcd member. No worker
+// gets the certificate of a user that has etcd's root role.
 func TestEveryEtcdClientIsAUserOrMember(t *testing.T) {
 	clients := map[string]component.EtcdUser{}
 	for _, c := range component.EtcdUsers() {
@@ -67,7 +67,8 @@ func TestDesiredEtcdAccess(t *testing.T) {
 	}
 }
 
-// Hints name a certificate that has the required permissions.
+// If a hint shows an etcd command, the certificate in that command has the permissions that the
+// command needs.
 func TestEtcdHintsNameAuthorizedCertificate(t *testing.T) {
 	both := inventory.Host{Name: "both", Roles: []string{inventory.RoleEtcd, inventory.RoleMaster}}
 	member := inventory.Host{Name: "member", Roles: []string{inventory.RoleEtcd}}

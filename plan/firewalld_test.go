@@ -7,7 +7,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// When firewalld loads a new zone, it removes the rules that other programs added.
+// kinstall adds its firewall rules after it has configured its firewalld zone. When firewalld loads
+// a new zone, it removes the rules that other programs added.
 func TestFirewallRulesWaitForFirewalldZone(t *testing.T) {
 	for name, inv := range variants(t) {
 		for _, s := range compile(t, inv).Steps {

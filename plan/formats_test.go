@@ -76,7 +76,8 @@ func TestMergeUserSettings(t *testing.T) {
 	}
 }
 
-// containerd's parser does not accept 200.0 as an integer.
+// A whole number in the inventory's settings is rendered as an integer, such as 200. containerd
+// would reject 200.0 where it expects an integer.
 func TestIntegersAreNotRenderedAsFloats(t *testing.T) {
 	text, err := os.ReadFile("../inventories/single.hcl")
 	if err != nil {

@@ -148,8 +148,8 @@ func loadText(t *testing.T, text string) *inventory.Inventory {
 	return inv
 }
 
-// The rendered files pass every check of their hardening level. The checks of the level "cis" fail
-// for files of other levels.
+// The files that are rendered for a hardening level pass every check of that level. Files that are
+// rendered for a lower level fail the checks that only the level "cis" requires.
 func TestHardeningIsRendered(t *testing.T) {
 	for _, version := range versions() {
 		for _, level := range []string{inventory.HardeningCIS, inventory.HardeningBaseline} {
@@ -277,8 +277,8 @@ func (r *rendered) violate(t *testing.T, test any) []*rendered {
 	return all
 }
 
-// For every rule and minor version, the check fails if its target is missing or has a wrong value,
-// mode or owner.
+// Every hardening check must be able to fail, in every supported minor version. The test removes
+// the flag, setting or file that a check inspects, or gives it a wrong value, mode or owner.
 func TestHardeningChecksCanFail(t *testing.T) {
 	for _, version := range versions() {
 		p := hardened(t, version, inventory.HardeningCIS)
@@ -323,7 +323,7 @@ kubelet {
 	seen := r.seen(t)
 	for flag, want := range map[string]string{
 		"profiling": "true", "enable-admission-plugins": "AlwaysPullImages,NodeRestriction", "audit-log-maxage": "90",
-		"authentication-config": "", // API servers reject it together with the OIDC flags
+		"authentication-config": "", // not set, because API servers reject this flag together with the OIDC flags
 	} {
 		if got := seen.Flags[hardening.APIServer][flag]; got != want {
 			t.Errorf("%s is %q, want %q", flag, got, want)

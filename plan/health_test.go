@@ -16,7 +16,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// healthCase is a cluster without changes whose processes have run for an hour.
+// healthCase is a test cluster that matches its plan. Its processes have been running for an hour.
 type healthCase struct {
 	plan   *Plan
 	o      Observed

@@ -71,16 +71,16 @@ func hostile() map[string]string {
 	}
 }
 
-// neutral returns harmless values. The first one that an attribute accepts is the baseline for
-// comparison.
+// neutral returns harmless values. The test renders the files with the first of these values that
+// an attribute accepts, and compares the files for each hostile value with that result.
 func neutral() []string { return []string{"plain", "10", "/srv/plain", "https://plain.example"} }
 
-// textAttribute is a place in the schema that takes free text. The tests of package inventory
-// generate the list (go test ./plan/inventory -update).
+// textAttribute describes an inventory attribute or block label that accepts free text. The tests
+// of package inventory generate the list of all of them (go test ./plan/inventory -update).
 type textAttribute struct {
 	Path   []string // the enclosing blocks, outermost first
-	Labels []string // the innermost block has the attribute only with these labels
-	Name   string   // "" for the last block's label
+	Labels []string // if not empty, the attribute exists only if the innermost block has one of these labels
+	Name   string   // the attribute's name; "" if the text is the label of the innermost block
 	Shape  string   // "text", "list", "map", "keys" or "settings"
 }
 
@@ -160,7 +160,8 @@ func keyOf(a textAttribute) string {
 	return "plain"
 }
 
-// narrowed reports whether a path is a pool's or host's override of a cluster-wide block.
+// narrowed reports whether a block path names a block inside a pool or host block that overrides a
+// cluster-wide block.
 func narrowed(path []string) bool {
 	return len(path) > 1 && (path[0] == "pool" || path[0] == "host") && path[1] != "ssh"
 }
@@ -176,7 +177,8 @@ func poolMembership(a textAttribute, block, value string) string {
 	return fmt.Sprintf("  pool = %q\n", labels()["pool"])
 }
 
-// inventoryWith returns an inventory that has the value at one place of the schema.
+// inventoryWith returns the text of an inventory in which the given attribute is set to the given
+// value.
 func inventoryWith(t *testing.T, a textAttribute, value string) string {
 	t.Helper()
 	written := literal(value)
@@ -256,7 +258,8 @@ var caPEM = sync.OnceValues(func() ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), err
 })
 
-// rendered loads and compiles an inventory. The values are nil if it is rejected.
+// rendered loads and compiles an inventory, and returns the values in the rendered files (see
+// Plan.ReadBack). The map is nil if the inventory is rejected.
 func rendered(t *testing.T, text string) (map[string]string, hcl.Diagnostics) {
 	t.Helper()
 	inv, lock, diags := inventory.Load("/inventories/inventory.hcl", inventory.Options{HomeDir: "/home/operator", ReadFile: func(path string) ([]byte, error) {
@@ -318,10 +321,12 @@ func rendered(t *testing.T, text string) (map[string]string, hcl.Diagnostics) {
 
 var digestForm = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
-// Every hostile value in every text attribute must have one of two results. Either the inventory is
-// rejected with a diagnostic, or all rendered files parse and differ from the harmless baseline
-// only in that value. The attributes come from the schema, so new attributes are covered
-// automatically.
+// The test sets every text attribute to every hostile value. Only two results are allowed. Either
+// the inventory is rejected with a diagnostic, or the value is safely escaped. In the second case,
+// all rendered files must parse, and must differ from the files for a harmless value only in that
+// value.
+//
+// The attributes come from the inventory's schema, so new attributes are tested automatically.
 func TestHostileValues(t *testing.T) {
 	content, err := os.ReadFile("inventory/testdata/text-attributes.json")
 	if err != nil {
@@ -337,7 +342,7 @@ func TestHostileValues(t *testing.T) {
 	accepted := map[string]int{}
 	for _, a := range places {
 		if a.Path[0] == "host" && narrowed(a.Path) {
-			continue // covered by pools, which have the same schema and override the same settings
+			continue // a pool block has the same nested blocks, so the test of pools covers this attribute
 		}
 		name := strings.Join(append(slices.Clone(a.Path), a.Name), ".") + " " + strings.Join(a.Labels, ",") + " " + a.Shape
 		t.Run(name, func(t *testing.T) {
@@ -374,7 +379,8 @@ func TestHostileValues(t *testing.T) {
 			}
 		})
 	}
-	// The comparison is only meaningful if enough values were accepted.
+	// If nearly all values were rejected, the test would not check any escaping. Require a minimum
+	// of accepted values.
 	for _, must := range []string{"api_server.args  map", "etcd.args  map", "kubelet.args  map", "kube_proxy.settings  settings", "runtime.settings  settings", "preparation.sysctls  map",
 		"pool.kubelet.args  map", "pool.kubelet.settings  settings", "pool.runtime.settings  settings"} {
 		if accepted[must] < 5 {

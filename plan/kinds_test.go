@@ -13,8 +13,8 @@ import (
 	"github.com/kinstall/kinstall/templates"
 )
 
-// The tables of networks, runtimes and load balancers have exactly one row for each kind that an
-// inventory can name.
+// Every network, container runtime and load balancer that an inventory can select has exactly one
+// row in the table that describes it.
 func TestEveryInventoryKindHasATableRow(t *testing.T) {
 	var networks, runtimes, balancers []string
 	for _, n := range model.NetworkKinds() {
@@ -59,8 +59,10 @@ func TestEveryInventoryKindHasATableRow(t *testing.T) {
 	}
 }
 
-// Each step has the scope that its kind's descriptor specifies. A daemon that carries pod traffic
-// is recognized as such, both when its network is added and when the network is removed.
+// Each resource type has a descriptor, which states whether its steps run on a host, on the cluster
+// or on the local machine. Every step must match its descriptor. A network daemon must also be
+// recognized as carrying pod traffic, both when its network is added and when the network is
+// removed.
 func TestStepsMatchKindDescriptors(t *testing.T) {
 	for name, inv := range variants(t) {
 		t.Run(name, func(t *testing.T) {
@@ -98,8 +100,9 @@ func TestStepsMatchKindDescriptors(t *testing.T) {
 	}
 }
 
-// Several components of a host may add the same resource of a shared kind, and the dependencies are
-// merged. Adding any other resource twice is a bug.
+// For some resource types, several components may add the same resource to a host. They then share
+// one step, which has the dependencies from all of them. For any other type, adding a resource
+// twice is a bug.
 func TestSharedKinds(t *testing.T) {
 	for _, c := range []struct {
 		r      resource.Resource

@@ -10,8 +10,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A user-defined listener forwards to the selected hosts, even while an API server is drained. The
-// listener does not change the load balancer's configuration for the API.
+// A listener that the user adds to the load balancer forwards connections to the selected hosts,
+// even while an API server is drained. The listener does not change how the load balancer handles
+// API traffic.
 func TestListeners(t *testing.T) {
 	inv := load(t, "virtual-address")
 	configs := func() (with, without string) {

@@ -16,7 +16,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// withBalancer compiles the lab with the given load balancer.
+// withBalancer compiles the lab inventory with the given load balancer.
 func withBalancer(t *testing.T, lb inventory.LoadBalancer) *Plan {
 	t.Helper()
 	inv := load(t, "lab")
@@ -68,8 +68,9 @@ func TestSwitchToNodeLocalBalancersOrder(t *testing.T) {
 	}
 }
 
-// A new load balancer on the same host and port replaces the old load balancer, which keeps
-// listening until it is replaced. In other cases nothing is replaced.
+// If a new load balancer uses the same host and port as the old load balancer, the new unit is
+// marked as replacing the old unit. The old load balancer then keeps listening until the new unit
+// starts. With another host or port, the new unit has no such mark.
 func TestBalancerReplacementOnSamePort(t *testing.T) {
 	for _, c := range []struct {
 		old, next inventory.LoadBalancer
@@ -98,8 +99,8 @@ func TestBalancerReplacementOnSamePort(t *testing.T) {
 	}
 }
 
-// The distribution's HAProxy service is stopped only if the package was installed for the
-// node-local balancer.
+// The HAProxy package starts its own default service. kinstall stops that service only if it
+// installed the package itself, for the node-local load balancer.
 func TestUnusedHAProxyServiceIsStopped(t *testing.T) {
 	next := withBalancer(t, onEachNode)
 	for _, c := range []struct {
@@ -126,8 +127,9 @@ func TestUnusedHAProxyServiceIsStopped(t *testing.T) {
 	}
 }
 
-// A load balancer checks a terminating API server twice before the server stops listening. Even
-// with thousands of nodes, the checks don't overload the servers.
+// An API server that shuts down keeps listening until the load balancers have checked it twice, so
+// that they stop sending it connections in time. The checks must also be rare enough that thousands
+// of node-local load balancers don't overload the API servers.
 func TestBalancerHealthCheckInterval(t *testing.T) {
 	for _, nodes := range []int{4, 500, 501, 2000, 5000} {
 		inv := &inventory.Inventory{LoadBalancer: &inventory.LoadBalancer{Kind: inventory.BalancerLocal}, Hosts: make([]inventory.Host, nodes)}
@@ -146,7 +148,9 @@ func TestBalancerHealthCheckInterval(t *testing.T) {
 	}
 }
 
-// Without anonymous health checks, an API server is drained through the balancer's configuration.
+// If anonymous requests are disabled, the load balancer's health check can't tell whether an API
+// server is ready. kinstall then drains the server by disabling it in the load balancer's
+// configuration.
 func TestBalancerDrainsWithoutAnonymousHealthChecks(t *testing.T) {
 	inv := load(t, "lab")
 	lb := haproxyOnEmei
@@ -180,8 +184,9 @@ func TestBalancerDrainsWithoutAnonymousHealthChecks(t *testing.T) {
 	}
 }
 
-// Two load balancers move to a new port one at a time. Each is checked at its old port until it is
-// updated. If the other load balancer has already moved, no check uses the old port.
+// Two load balancers move to a new port, one at a time. Before one load balancer changes, kinstall
+// checks that the other is healthy. That check also tries the old port, unless the other load
+// balancer has already moved.
 func TestBalancersAreCheckedAtTheirCurrentPort(t *testing.T) {
 	a := newTestCA(t)
 	at := func(kind string, port int) *Plan {

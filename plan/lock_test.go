@@ -205,7 +205,8 @@ func TestProposeLock(t *testing.T) {
 	found := digests(inv)
 	pin, kept := strings.Repeat("a", 64), strings.Repeat("b", 64)
 	inv.Artifacts.SHA256 = map[string]string{"runc": pin}
-	// The digest of a local archive is recomputed, regardless of the lock file.
+	// For a local image archive, ProposeLock uses the file's current digest, even if the lock file
+	// has another digest.
 	inv.Artifacts.Images = map[string]string{"registry.example/app:1": "/images/app.tar"}
 	found["/images/app.tar"] = kept
 	lock := ProposeLock(inv, inventory.Lock{Artifacts: map[string]string{kubelet: kept, runc: kept, "dl.k8s.io/old": kept, "/images/app.tar": pin}}, found)
@@ -238,7 +239,8 @@ func TestLockFileOmitsPinnedDigests(t *testing.T) {
 	}
 }
 
-// A proposed lock is unchanged after it is written, read and proposed again.
+// Writing a proposed lock to a file, reading it back and calling ProposeLock again gives the same
+// lock.
 func TestLockFileRoundTrip(t *testing.T) {
 	for _, name := range cases(t) {
 		inv := load(t, name)

@@ -46,8 +46,9 @@ func renderedLines(p *Plan, host string) []string {
 	return lines
 }
 
-// Only the four listen addresses change. In particular, etcd's client port keeps TLS, and
-// the probes stay on loopback.
+// Exposing metrics changes only the four addresses on which components serve metrics. In
+// particular, etcd's client port still requires TLS, and health probes still use the loopback
+// address.
 func TestExposedMetricsChangeOnlyListenAddresses(t *testing.T) {
 	before := renderedLines(compile(t, load(t, "single")), "solo")
 	after := renderedLines(compile(t, withExposedMetrics(t, "single")), "solo")
@@ -64,8 +65,8 @@ func TestExposedMetricsChangeOnlyListenAddresses(t *testing.T) {
 	}
 }
 
-// During a rolling update, the new plan's health checks also run on nodes that still have the old
-// setting.
+// Exposing metrics must not change any health check. During the rolling update, the new plan's
+// checks also run against nodes that still have the old setting.
 func TestExposedMetricsKeepHealthChecks(t *testing.T) {
 	rollouts := func(p *Plan) map[StepID]Rollout {
 		all := map[StepID]Rollout{}

@@ -206,7 +206,8 @@ func TestMountsOfHostPaths(t *testing.T) {
 	}
 }
 
-// Package inventory has its own list of reserved paths. It must cover every mount of kinstall.
+// Package inventory has its own list of the paths at which users may not mount anything. That list
+// must include every path that kinstall itself mounts into a control-plane pod.
 func TestMountsOfKinstallAreReserved(t *testing.T) {
 	p := planWithMounts(t, "encryption {}\n", nil)
 	for block, pod := range map[string]string{"api_server": layout.APIServerPod, "controller_manager": layout.ControllerPod, "scheduler": layout.SchedulerPod} {
@@ -231,7 +232,7 @@ func TestMountsOfTheTrustStore(t *testing.T) {
 	}
 }
 
-// The test runs the check's script on real files.
+// The test runs the shell script of the preflight check for mounts on real files.
 func TestMountsPreflight(t *testing.T) {
 	dir := t.TempDir()
 	socket, err := net.Listen("unix", dir+"/socket")

@@ -68,7 +68,8 @@ func difference(old, next *Plan) []byte {
 	return b.Bytes()
 }
 
-// The helper only returns, by ID, the steps of a host that match a filter.
+// The helper function named only returns the steps of a host for which keep is true, by step ID. If
+// keep is nil, it returns all steps of the host.
 func only(p *Plan, host string, keep func(Step) bool) map[StepID]Step {
 	steps := map[StepID]Step{}
 	for _, s := range p.Steps {

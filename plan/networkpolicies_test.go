@@ -39,8 +39,9 @@ func TestUnenforcedNetworkPolicies(t *testing.T) {
 	}
 }
 
-// Policy rules are removed after kube-router, which would otherwise recreate them. A plan that is
-// limited to some hosts keeps the rules, because kube-router still runs on all hosts.
+// When network policies are turned off, kube-router is deleted before its firewall rules, because
+// it would otherwise recreate them. A plan with -limit does not delete kube-router, so it keeps the
+// rules too.
 func TestPolicyRulesAreRemovedLast(t *testing.T) {
 	old := withNetwork(t, networks()["routes-policies"])
 	next := withNetwork(t, inventory.Network{Kind: inventory.NetworkRoutes})

@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Every daemon has a low OOM score from its first start. A new unit fails this test until it gets
-// a score or an exemption.
+// Every daemon must have a low OOM score from its first start, so that the kernel kills other
+// processes first. A new unit fails this test until it gets a score or is added to the map exempt.
 func TestDaemonsHaveOOMScores(t *testing.T) {
 	exempt := map[string]string{
 		layout.KubeletUnit: "sets its own", layout.KubeProxyUnit: "sets its own",
@@ -44,7 +44,8 @@ func TestDaemonsHaveOOMScores(t *testing.T) {
 	}
 }
 
-// Without a kubelet, nothing sets the score of a container, so it would inherit containerd's.
+// On a host without a kubelet, containerd gets no low OOM score. Only a kubelet sets the scores of
+// containers, so the containers would inherit containerd's score.
 func TestContainersInheritNoOOMScore(t *testing.T) {
 	inv := loadText(t, `cluster "c" {}
 host "a" {

@@ -17,8 +17,8 @@ func (forgetting) Stage(name string) resource.Stage {
 	return ""
 }
 
-// The old CA is removed from the local machine after it is removed from all hosts, so that an
-// interrupted apply can resume.
+// The old CA is deleted from the pki directory only after it has been removed from all hosts. If
+// the apply is interrupted before that, the next apply can still finish the rotation.
 func TestOldCAIsRemovedLocallyLast(t *testing.T) {
 	a, other := newTestCA(t), newTestCA(t)
 	inv := load(t, "lab")

@@ -20,7 +20,8 @@ type casWithKeys struct {
 
 func (a casWithKeys) EncryptionKeys() map[string]resource.EncryptionKeyFile { return a.keys }
 
-// encrypting compiles the lab with an encryption key, or without encryption if key is "".
+// encrypting compiles the lab inventory with the named encryption key, or without encryption if the
+// name is "".
 func encrypting(t *testing.T, a casWithKeys, key string) *Plan {
 	t.Helper()
 	inv := load(t, "lab")
@@ -34,8 +35,9 @@ func encrypting(t *testing.T, a casWithKeys, key string) *Plan {
 	return p
 }
 
-// encryptedBy returns the observed state from becomes(), and adds the API servers' manifests and
-// the data stored in etcd.
+// encryptedBy returns the observed state of a cluster that was installed with the plan in the
+// parameter old. It extends the result of the function becomes with the API servers' manifests and
+// with the facts about etcd's encrypted data.
 func encryptedBy(t *testing.T, a casWithKeys, old, next *Plan, stored fact.Stored) Observed {
 	t.Helper()
 	observed := becomes(t, a.testCA, old, next)

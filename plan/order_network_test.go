@@ -16,9 +16,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// follows returns the observed state of hosts that were installed with the first plan (old). Only
-// the state files are realistic. A diff with the second plan (next) therefore finds the orphaned
-// resources, and treats every step as a change.
+// follows returns the observed state of hosts that were installed with the plan in the parameter
+// old. Only their state files are realistic. All other facts are those of a fresh machine. Diffing
+// the plan next against this state therefore finds the resources to delete, but treats every step
+// as a change.
 func follows(old, next *Plan) Observed {
 	observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
 	for _, h := range next.Inventory.Hosts {
@@ -157,8 +158,9 @@ func waitsFor(steps map[StepID]Step, id, on StepID, seen map[StepID]bool) bool {
 	return false
 }
 
-// Hosts don't have to switch networks one at a time in these cases: only a host is added or
-// removed, the machines are fresh, or the new network is external.
+// A switch between pod networks normally changes one host at a time, with a health check in
+// between. These cases need no such health checks: a host is removed from an unchanged network, the
+// machines are fresh, or the new network is external.
 func TestChangesWithoutNetworkHandover(t *testing.T) {
 	routes := withNetwork(t, inventory.Network{Kind: inventory.NetworkRoutes})
 	lessRoutes := func() Observed {
@@ -276,9 +278,9 @@ func TestLimitKeepsClusterWideResources(t *testing.T) {
 	}
 }
 
-// An earlier kinstall version recorded one resource for each route. A host with such records keeps
-// the routes that are still needed and drops their individual records. The routes to removed hosts
-// are deleted.
+// Earlier versions of kinstall listed each route separately in the state file. On such a host, the
+// routes that are still needed stay, and only their separate entries in the state file are dropped.
+// The routes to removed hosts are deleted.
 func TestRouteRecordsOfEarlierVersion(t *testing.T) {
 	p := withNetwork(t, inventory.Network{Kind: inventory.NetworkRoutes})
 	observed := follows(p, p)

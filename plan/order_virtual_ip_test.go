@@ -13,8 +13,8 @@ import (
 )
 
 // On a running cluster, clients switch to a new virtual IP only after the address is up and is
-// listed in the certificates. No step waits in a first installation, or if the address already
-// exists.
+// listed in the API servers' certificates. This extra ordering is not added in a first
+// installation, or if the virtual IP already exists.
 func TestVirtualIPIsUpBeforeClientsSwitch(t *testing.T) {
 	inv := load(t, "virtual-address")
 	p := compile(t, inv)
@@ -109,8 +109,9 @@ func TestVirtualIPIsRemovedAfterClientsSwitch(t *testing.T) {
 	}
 }
 
-// If keepalived or its host is removed, keepalived stops after the new hosts have started. At that
-// time, the other hosts must still accept its VRRP advertisements.
+// When a host stops being a load balancer or is removed, its keepalived stops only after keepalived
+// has started on the new hosts. The other hosts must accept its VRRP advertisements until it has
+// stopped.
 func TestKeepalivedRemovalOrder(t *testing.T) {
 	withHosts := func(names ...string) *inventory.Inventory {
 		inv := load(t, "virtual-address")

@@ -9,8 +9,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A first installation saves the original state of everything that kinstall takes over on a host,
-// including the paths that container runtimes create. Later applies do so only for new resources.
+// A first installation saves the original state of everything that kinstall starts to manage on a
+// host, so that a reset can restore it. This includes the paths that container runtimes create. A
+// later apply saves the original state only for the resources that it adds.
 func TestOriginalsAreSaved(t *testing.T) {
 	facts := fact.NewSet(fact.Host{State: fact.State{Resources: map[string]*fact.Record{}}})
 	delta := &Delta{Observed: Observed{Hosts: map[string]Observation{"emei": {Facts: facts}}}}

@@ -22,7 +22,7 @@ func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 	g := d.ordering()
 	step := func(i int) *Step { return nodes[i].Items[len(nodes[i].Items)-1].Step }
 	phase := func(i int) int { return slices.Index(g.Phases(), g.PhaseOf(step(i))) }
-	latest := make([]int, len(nodes)) // for each node, the dependency in the latest phase, or -1; includes dependencies through unchanged steps
+	latest := make([]int, len(nodes)) // for each node, the index of the dependency that has the latest phase, or -1; indirect dependencies through unchanged steps count too
 	looked := make([]bool, len(nodes))
 	var look func(i int) int
 	look = func(i int) int {
@@ -56,8 +56,8 @@ func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 	}
 }
 
-// Changes to a running cluster follow the order of the phases, alone or combined. TestSimulation
-// adds random cases.
+// On a running cluster, no step waits for a step of a later phase. The test checks this for single
+// inventory changes and for combinations. TestSimulation checks it for random changes.
 func TestPhasesOfChanges(t *testing.T) {
 	const flannel = "\"flannel\" {\n  store = \"etcd\"\n}"
 	first := draft{masters: 3, workers: 2, runtime: "containerd", network: flannel, minor: 35, kubernetes: 2, etcd: 7, balancers: 3}

@@ -9,7 +9,7 @@ import (
 )
 
 func TestUserStepPlacement(t *testing.T) {
-	for _, c := range []struct{ name, hosts, spread, locked, want string }{ // a host is NAME/ZONE/STATE
+	for _, c := range []struct{ name, hosts, spread, locked, want string }{ // each host is written as NAME/ZONE/STATE
 		{"by name, whatever the order of blocks", "c/n/active b/n/active a/n/active", "", "", "a b"},
 		{"one in each zone", "a/n/active b/n/active c/s/active", "zone", "", "a c"},
 		{"a new host moves nothing", "a/n/active b/n/active c/s/active", "zone", "b c", "b c"},

@@ -30,8 +30,8 @@ func poolsWith(t *testing.T, replacements ...string) *inventory.Inventory {
 	return loadText(t, strings.NewReplacer(replacements...).Replace(string(text)))
 }
 
-// changedSteps returns, by host, the steps of the second plan that are new or differ from the
-// first.
+// changedSteps returns, by host, the steps of the second plan that the first plan lacks or has with
+// different content.
 func changedSteps(t *testing.T, before, after *Plan) map[string][]string {
 	t.Helper()
 	found := map[StepID]string{}
@@ -55,7 +55,8 @@ func changedSteps(t *testing.T, before, after *Plan) map[string][]string {
 	return changed
 }
 
-// A setting of a pool or host affects only its own hosts.
+// A setting in a pool block affects only the hosts of that pool. A setting in a host block affects
+// only that host.
 func TestPoolSettingsAffectOnlyPoolHosts(t *testing.T) {
 	const (
 		kubelet    = "file:" + layout.KubeletConfig
@@ -129,8 +130,9 @@ func TestFeatureGatesOfPools(t *testing.T) {
 	}
 }
 
-// If the registry settings of a pool or host refer to local files, only the affected hosts get
-// those files. The same applies to the kernel parameters that kubelets need.
+// If the registry settings of a pool or host refer to local files, only that pool's hosts or that
+// host get the files. Likewise, a host gets the kernel parameters for a kubelet setting only if its
+// own kubelet has that setting.
 func TestPoolFilesAndSysctlsReachOnlyPoolHosts(t *testing.T) {
 	inv := poolsWith(t, "mirrors = [\"https://mirror.rack7.example.com\"]", "username = \"u\"\n password_file = \"password\"\n ca_file = \"ca.pem\"",
 		"systemReserved = { memory = \"1Gi\" }", "protectKernelDefaults = false")

@@ -107,7 +107,7 @@ func TestPreflightCAExpiry(t *testing.T) {
 			var got []string
 			for _, problem := range p.Diff(observed).Problems {
 				if problem.Host != Operator {
-					continue // the skewed clock is also reported for each host
+					continue // ignore the problems of hosts, which only report the clock skew that this test sets up
 				}
 				got = append(got, problem.Host+": "+problem.Summary)
 				want := "`kinstall rotate " + inv.Path + " etcd` replaces the CA"
@@ -129,7 +129,8 @@ func TestPreflightCAExpiry(t *testing.T) {
 	}
 }
 
-// The command that the hint gives for an expiring CA also works with an encrypted key.
+// The hint for an expiring CA shows a command that renews the CA. That command must also work if
+// the CA's private key is encrypted.
 func TestCAExpiryHintSupportsEncryptedKey(t *testing.T) {
 	inv := load(t, "lab")
 	a := resource.Authority{Name: "etcd"}
@@ -152,13 +153,13 @@ func TestCAExpiryHintSupportsEncryptedKey(t *testing.T) {
 	}
 }
 
-// The type succeeded simulates a pki directory in the middle of a CA rotation.
+// The type named succeeded simulates a pki directory in the middle of a CA rotation.
 type succeeded struct{ noAuthorities }
 
 func (succeeded) SHA256(_ string, part resource.Part) string { return string(part) }
 
-// During a CA rotation, the CA file contains two certificates. The controller manager signs with a
-// separate file that contains only one.
+// During a CA rotation, the CA file contains the old and the new certificate. The controller
+// manager needs exactly one certificate to sign with, so it gets a separate file.
 func TestSigningCertificateDuringCARotation(t *testing.T) {
 	inv := load(t, "lab")
 	for _, tt := range []struct {
@@ -182,7 +183,8 @@ func TestSigningCertificateDuringCARotation(t *testing.T) {
 	}
 }
 
-// The type followed simulates a new CA whose predecessor is still trusted.
+// The type named followed simulates a pki directory with a new CA, while the old CA is still
+// trusted.
 type followed struct {
 	testCA
 	before testCA
@@ -190,7 +192,8 @@ type followed struct {
 
 func (f followed) Certificate(string) []byte { return slices.Concat(f.text, f.before.text) }
 
-// Worker kubelets request their certificates only after the controller managers have the new key.
+// During a CA rotation, the kubelets on workers request new certificates only after the controller
+// managers have the new CA key. Otherwise the old CA would sign those certificates.
 func TestControllersGetNewCAKeyBeforeKubeletCSRs(t *testing.T) {
 	inv := loadDraft(t, upgradable(36, 3))
 	w := living(t, inv)

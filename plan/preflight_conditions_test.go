@@ -27,7 +27,8 @@ func TestConditionsAreDocumented(t *testing.T) {
 	documented(t, "../docs/reference/preflight.md", "plan/internal/preflight/conditions.go", table)
 }
 
-// TestConditionsOfHosts checks the problems that each script output produces.
+// TestConditionsOfHosts simulates the output of each preflight script, and checks the problems that
+// are reported for it.
 func TestConditionsOfHosts(t *testing.T) {
 	for _, tt := range []struct {
 		condition string
@@ -180,7 +181,8 @@ func TestConditionScripts(t *testing.T) {
 	}
 }
 
-// A chain is reported if it drops forwarded packets and accepts only replies and pings.
+// A firewall chain is reported if it would block pod traffic: it drops forwarded packets by
+// default, and accepts only replies and pings.
 func TestPreflightForwardingChains(t *testing.T) {
 	at := slices.IndexFunc(preflight.HostConditions(), func(c preflight.HostCondition) bool { return c.Name == "forwarding" })
 	for _, tt := range []struct{ chain, policy, rules, want string }{
@@ -210,7 +212,8 @@ func TestPreflightForwardingChains(t *testing.T) {
 	}
 }
 
-// The current etcd cluster ID is the ID that most members have. Data with another ID is a leftover.
+// If the hosts' etcd data has different cluster IDs, the ID that most hosts have is the current
+// cluster. Data with another ID is left over from an earlier cluster.
 func TestPreflightLeftoverEtcdData(t *testing.T) {
 	memberHosts := func(clusters ...uint64) []membership.Host {
 		var memberHosts []membership.Host
@@ -246,7 +249,7 @@ func TestPreflightLeftoverEtcdData(t *testing.T) {
 func TestPreflightClockSkew(t *testing.T) {
 	for _, tt := range []struct {
 		name string
-		skew []time.Duration // of shaolin, wudang, emei and huashan
+		skew []time.Duration // the clock skew of shaolin, wudang, emei and huashan
 		want []string
 	}{
 		{"healthy", []time.Duration{0, time.Second, 0, -time.Second}, nil},
@@ -278,7 +281,7 @@ func TestPreflightEtcdQuota(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		full   bool
-		quota  string // the quota that the inventory sets
+		quota  string // the observed content of etcd's configuration file; "" if it matches the plan
 		config string // observed content, "" if it matches the plan
 		want   bool
 	}{

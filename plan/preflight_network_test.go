@@ -165,7 +165,8 @@ func TestPreflightKernelModules(t *testing.T) {
 	}
 }
 
-// Each host probes at most two other hosts. Each host is probed by at least one other host.
+// To test connectivity, each host probes at most two other hosts. Each host is probed by at least
+// one other host.
 func TestNetworkProbePeers(t *testing.T) {
 	inv := load(t, "lab")
 	inv.Network = routes

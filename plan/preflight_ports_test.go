@@ -10,8 +10,9 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// If the load balancer's daemon already uses the port, stopping the daemon does not help. The hint
-// advises removing the port from the user's configuration.
+// The load balancer's port may already be in use by the same daemon that kinstall would configure,
+// such as HAProxy. Stopping that daemon does not help, because kinstall starts it again. The hint
+// therefore advises removing the port from the user's own configuration.
 func TestPortUsedByExistingBalancer(t *testing.T) {
 	for _, tt := range []struct{ process, kind, hint string }{
 		{"haproxy", inventory.BalancerHAProxy, "grep -rnw 8443 /etc/haproxy"},
@@ -28,8 +29,8 @@ func TestPortUsedByExistingBalancer(t *testing.T) {
 	}
 }
 
-// The components of an earlier cluster keep running without their kubelet. The hint contains the
-// command that stops them.
+// The control-plane pods of an earlier cluster keep running, and keep their ports, after their
+// kubelet is gone. The hint contains the command that stops them.
 func TestPortUsedByLeftoverCluster(t *testing.T) {
 	inv := load(t, "lab")
 	host, _ := inv.Host("shaolin")
@@ -39,8 +40,8 @@ func TestPortUsedByLeftoverCluster(t *testing.T) {
 	}
 }
 
-// A preinstalled nginx keeps its default site. The site is a problem only if it prevents nginx from
-// starting.
+// If nginx was installed before kinstall, its default site stays enabled. The site is reported as a
+// problem only if it would prevent nginx from starting.
 func TestConflictingNginxDefaultSite(t *testing.T) {
 	const site = "server {\n\tlisten 80 default_server;\n\tlisten [::]:80 default_server;\n}\n"
 	for _, tt := range []struct {

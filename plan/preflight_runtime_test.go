@@ -37,7 +37,9 @@ func TestPreflightDockerPackages(t *testing.T) {
 	}
 }
 
-// A pinned containerd may be a static build, but only the pin of the host's architecture counts.
+// The official containerd build needs a newer C library than this host has. If the inventory pins
+// containerd's digest, the check is skipped, because the pinned file may be a static build. Only a
+// pin for the host's own architecture has this effect.
 func TestPreflightContainerdPinOfArchitecture(t *testing.T) {
 	for pin, refused := range map[string]bool{"containerd": true, "containerd-arm64": false} {
 		inv := load(t, "lab")

@@ -14,8 +14,9 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/preflight"
 )
 
-// Each file that the kubelet would read is reported once: a duplicate control-plane pod as a
-// problem, and any other pod as a warning.
+// The kubelet runs every manifest in its static pod directory. Each manifest that kinstall did not
+// write is reported once. A second manifest for a control-plane pod is a problem, and any other
+// manifest is a warning.
 func TestPreflightNamesForeignManifests(t *testing.T) {
 	dir := t.TempDir()
 	for file, pod := range map[string]string{

@@ -124,7 +124,7 @@ func TestPreflightOpenVSwitch(t *testing.T) {
 	}
 }
 
-// With dual-stack, the same checks apply to the IPv6 address.
+// In a dual-stack cluster, the pod network checks also apply to each host's IPv6 address.
 func TestPreflightDualStack(t *testing.T) {
 	for _, tt := range []struct {
 		name      string

@@ -9,8 +9,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A sysctl value in the inventory replaces kinstall's minimum for that limit, even if the value is
-// equal or lower. The value is then enforced exactly, and is written to the file that is read last.
+// For some sysctls, kinstall only enforces a minimum. If the inventory sets such a sysctl, kinstall
+// enforces exactly that value instead, even if it is not above the minimum. The value is written to
+// the sysctl file that is read last at boot, so that it overrides other files.
 func TestInventorySysctlsReplaceMinimums(t *testing.T) {
 	inv := load(t, "single")
 	inv.Preparation.Sysctls = map[string]string{"fs.inotify.max_user_watches": "1048576", "vm.max_map_count": "262144"}

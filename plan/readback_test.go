@@ -46,9 +46,10 @@ func readerOf(r resource.Resource) (text string, check func() error) {
 	return "", nil
 }
 
-// ReadBack parses everything that the plan renders and returns the individual values, unescaped.
-// The keys are "STEP PLACE". PLACE is the key path in a structured format, and the line and word
-// number in other formats.
+// ReadBack parses every file and object that the plan renders, and returns each value in them,
+// unescaped. A map key is a step ID followed by the value's position. In a structured format such
+// as YAML, the position is the key path. In other formats, it is the line number and the word
+// number.
 func (p *Plan) ReadBack() (map[string]string, error) {
 	all := map[string]string{}
 	for _, s := range p.Steps {
@@ -101,7 +102,8 @@ func valuesInto(all map[string]string, at, path string, content []byte) error {
 		}
 		leavesInto(all, at, document)
 	case strings.HasSuffix(path, ".service"):
-		// Escapes of systemd.service(5); a backslash joins lines.
+		// Undo the escapes of systemd.service(5). A backslash at the end of a line continues the
+		// line.
 		text := strings.ReplaceAll(string(content), "\\\n", " ")
 		wordsInto(all, at, undoubled(undoubled(text, '%', ""), '$', ""))
 	case strings.HasPrefix(path, "/etc/sysctl.d/"):
@@ -155,9 +157,11 @@ func shellWords(script string) []string {
 	return words
 }
 
-// undoubled unescapes a character that is escaped by doubling. A single occurrence becomes
-// "(replaced)" if the real parser would expand it. The parser does so if the next character is
-// listed in the last parameter, or if that parameter is "".
+// undoubled undoes an escape that doubles a character, such as %% in a systemd unit. The parameter
+// sign is that character.
+//
+// A single, unescaped sign becomes "(replaced)" if the real parser would expand it. That is the
+// case if the next character is listed in the last parameter, or if that parameter is "".
 func undoubled(s string, sign byte, before string) string {
 	var b strings.Builder
 	for i := 0; i < len(s); i++ {
@@ -178,7 +182,8 @@ func undoubled(s string, sign byte, before string) string {
 	return b.String()
 }
 
-// leavesInto adds every scalar of a document under its key path.
+// leavesInto adds every scalar value of a decoded document to the map, with the value's key path as
+// the map key.
 func leavesInto(all map[string]string, at string, node any) {
 	switch n := node.(type) {
 	case map[string]any:
@@ -226,7 +231,8 @@ func wordsInto(all map[string]string, at, text string) {
 	}
 }
 
-// strict reads exactly one YAML document without unknown or repeated keys.
+// strict checks that the content is exactly one YAML document of type T, without unknown or
+// repeated keys.
 func strict[T any](content []byte) error {
 	var into T
 	if err := oneDocument(content); err != nil {
@@ -365,7 +371,7 @@ func parse(path string, content []byte) error {
 	case strings.HasSuffix(path, ".service"):
 		return parseUnit(content)
 	case strings.HasSuffix(path, ".sh"):
-		return nil // only constants and individually quoted words
+		return nil // no parser is needed, because these scripts contain only constant text and individually quoted words
 	}
 	return fmt.Errorf("nobody reads this format back")
 }

@@ -25,8 +25,8 @@ func without(inv *inventory.Inventory, names ...string) *inventory.Inventory {
 	return &rest
 }
 
-// departed returns the observed state after hosts were removed from the inventory of an applied
-// plan.
+// departed returns the observed state of a cluster that was installed with the plan in the
+// parameter old. The hosts that the plan next no longer has are observed as hosts to remove.
 func departed(old, next *Plan) Observed {
 	observed := follows(old, next)
 	observed.Leaving = map[string]Observation{}
@@ -73,8 +73,9 @@ func leavingSteps(t *testing.T, delta *Delta) (own []Item, steps map[StepID]Step
 	return own, steps
 }
 
-// A removed host is drained, stopped, cleaned up and deleted from the records, in this order. The
-// test compares the steps with golden files and then checks the general ordering rules.
+// A host is removed in this order: its node is drained, its services stop, its files are deleted,
+// and the control-plane nodes delete their record of it. The test compares the steps with golden
+// files and then checks the general ordering rules.
 func TestHostRemovalOrder(t *testing.T) {
 	lab := load(t, "lab")
 	split := load(t, "split")
@@ -149,7 +150,8 @@ func TestHostRemovalOrder(t *testing.T) {
 	}
 }
 
-// Even if no other host changes, the host stops only after it is drained.
+// A removed host's services stop only after its node is drained. This must also be true if no other
+// host has a change.
 func TestHostRemovalWithoutOtherChanges(t *testing.T) {
 	lab := load(t, "lab")
 	old := compile(t, lab)
@@ -188,8 +190,8 @@ func TestHostRemovalWithoutOtherChanges(t *testing.T) {
 	}
 }
 
-// An etcd member is removed from the member list after the API servers are updated, and before the
-// member stops. A permanently lost member is removed first.
+// An etcd member is removed from the member list after the API servers have stopped using it, and
+// before its etcd stops. A permanently lost member is instead removed before the other changes.
 func TestEtcdMemberRemovalOrder(t *testing.T) {
 	lab := load(t, "lab")
 	leaves := []string{"wudang", "emei"}
@@ -304,8 +306,8 @@ func TestHostRemovalChecks(t *testing.T) {
 	}
 }
 
-// If all control-plane nodes are new and the other nodes are not, an apply would create a second
-// cluster.
+// The plan is refused if all control-plane nodes are new while the other nodes belong to a running
+// cluster. The apply would create a second cluster.
 func TestReplacingAllControlPlaneNodesIsRefused(t *testing.T) {
 	lab := load(t, "lab")
 	old := compile(t, lab)

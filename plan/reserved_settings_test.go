@@ -34,9 +34,10 @@ func refusedBy(t *testing.T, block string) string {
 	return strings.Join(all, "\n")
 }
 
-// Users can't override a flag that kinstall sets, unless this test lists it as overridable. Every
-// flag that kinstall sets must also be in the lists that validate users' flags. An incomplete list
-// would reject valid flags.
+// Users can't override a flag that kinstall sets, unless this test lists it as overridable.
+//
+// kinstall also rejects flags that are not in its lists of known flags, so those lists must be
+// complete. The test checks that they include at least every flag that kinstall sets.
 func TestReservedFlagsCannotBeOverridden(t *testing.T) {
 	inv := load(t, "lab")
 	p := compile(t, dual(inv))
@@ -47,7 +48,7 @@ func TestReservedFlagsCannotBeOverridden(t *testing.T) {
 			"audit-log-maxage", "audit-log-maxbackup", "audit-log-maxsize", "audit-log-path", "audit-policy-file", "authentication-config",
 			"profiling", "service-account-extend-token-expiration", "tls-cipher-suites",
 		},
-		"controller_manager": {"bind-address", "controllers", "profiling"}, // the probes use the configured address
+		"controller_manager": {"bind-address", "controllers", "profiling"}, // bind-address is safe to override, because the probes use the address that the user sets
 		"scheduler":          {"bind-address", "profiling"},
 		"kubelet":            nil,
 		"etcd":               {"feature-gates", "watch-progress-notify-interval"},
@@ -109,7 +110,7 @@ func TestReservedSettingsCannotBeOverridden(t *testing.T) {
 	free := []string{
 		"kubelet.failSwapOn", "kubelet.resolvConf",
 		"kubelet.clusterDNS",   // for a node-local DNS cache
-		"kubelet.cgroupDriver", // has two valid values, and the runtime follows the kubelet's value
+		"kubelet.cgroupDriver", // the user may choose either driver, because the container runtime is configured with the same driver
 		"kubelet.podPidsLimit", "kubelet.protectKernelDefaults", "kubelet.seccompDefault", "kubelet.tlsCipherSuites",
 		"runtime.plugins.'io.containerd.cri.v1.runtime'.containerd.default_runtime_name",
 		"runtime.plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.runtime_type",

@@ -11,7 +11,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// noted adds a host's list of originals: the state that was saved before kinstall changed the host.
+// noted adds the file of originals to a host's facts. That file describes the state of the host
+// before kinstall changed it.
 func noted(facts fact.Set, list string) {
 	facts.Put(fact.Key{Kind: fact.KindFile, Name: fact.OriginalsPath}, fact.File{Exists: true, Content: []byte(list)})
 }
@@ -39,8 +40,9 @@ func resetOf(t *testing.T, inv *inventory.Inventory, list string, edit func(*Obs
 	return next.Diff(observed)
 }
 
-// A reset first removes all of kinstall's resources from a host, then restores the host's original
-// state, and deletes the host from the records last. An interrupted reset can therefore resume.
+// A reset first removes all of kinstall's resources from a host, and then restores the host's
+// original state. The control-plane nodes delete their record of the host last, so that an
+// interrupted reset can resume.
 func TestResetFollowsResourceRemoval(t *testing.T) {
 	lab := load(t, "lab")
 	for _, c := range []struct {

@@ -74,7 +74,7 @@ func TestRestoreChecksEncryptionKeys(t *testing.T) {
 	one, plain := secretboxKey("one"), resource.InTheClear()
 	for _, test := range []struct {
 		name            string
-		hosts, wanted   string // key names; "" for no encryption, and "new" for fresh hosts
+		hosts, wanted   string // the encryption key that the hosts use now, and the key in the inventory; "" for no encryption, and "new" for fresh hosts
 		backup          resource.StorageKey
 		rewrites        bool
 		refusal, advice string

@@ -62,7 +62,7 @@ func TestRestoreRunningCluster(t *testing.T) {
 	if slices.ContainsFunc(d.Turns, func(turn Turn) bool { return turn.Group == model.GroupEtcd }) {
 		t.Errorf("members take turns: %v", d.Turns)
 	}
-	for _, item := range d.Items { // the API's current answers don't apply after the restore
+	for _, item := range d.Items { // the reason must be the restore, because the cluster's current objects will be replaced
 		if item.Change.Action == resource.Deferred && item.Change.Reasons[0].Text != "the cluster's objects will be those of the backup" {
 			t.Errorf("%s is known after apply: %v", item.Step.ID(), item.Change.Reasons)
 		}
@@ -113,7 +113,8 @@ func TestRestoreRunningCluster(t *testing.T) {
 	}
 }
 
-// All members get the same revision bump, which exceeds any revision that a client may have seen.
+// A restore raises the revision by the same amount on all members. The new revision is higher than
+// any revision that a client may have seen.
 func TestRestoredRevisions(t *testing.T) {
 	a := newTestCA(t)
 	old := withMembers(t, a, "shaolin", "wudang", "emei")
@@ -161,9 +162,10 @@ func TestRestoredRevisions(t *testing.T) {
 	}
 }
 
-// Components that cache objects by resource version restart once etcd is up: API servers first,
-// then their clients. They restart even if they started recently, because a previous restore may
-// have started them. A stopped component has no cache and needs no restart.
+// Control-plane components cache objects, and a restore makes those caches wrong. They therefore
+// restart once etcd is up: the API servers first, then their clients. A component restarts even if
+// it started recently, because it may have cached the data of a previous restore. A stopped
+// component has no cache and needs no restart.
 func TestRestoreRestartsTheControlPlane(t *testing.T) {
 	inv := loadDraft(t, draft{masters: 3, workers: 1, runtime: "containerd", network: "\"routes\" {}", minor: 36, kubernetes: 2, etcd: 7})
 	w := living(t, inv)
@@ -244,7 +246,8 @@ func TestRestoredClusterID(t *testing.T) {
 	}
 }
 
-// A restore is an apply, so other inventory changes follow the usual phases.
+// A restore also applies any other changes in the inventory. Those changes follow the same phases
+// as in a normal apply.
 func TestRestoreKeepsThePhases(t *testing.T) {
 	first := draft{masters: 3, workers: 2, runtime: "containerd", network: "\"flannel\" {\n  store = \"etcd\"\n}", minor: 36, kubernetes: 2, etcd: 7, balancers: 3}
 	w := living(t, loadDraft(t, first))
@@ -272,7 +275,9 @@ func TestRestoreKeepsThePhases(t *testing.T) {
 	}
 }
 
-// Two of three machines are lost, with their API servers.
+// Two of three control-plane nodes are permanently lost, so etcd has no quorum. A normal apply is
+// refused. A restore to the remaining node is allowed, and deletes the Node objects of the lost
+// hosts.
 func TestRestoreWhenQuorumIsLost(t *testing.T) {
 	first := draft{masters: 3, workers: 2, runtime: "containerd", network: "\"routes\" {}", minor: 36, kubernetes: 2, etcd: 7}
 	w := living(t, loadDraft(t, first))
@@ -304,8 +309,9 @@ func TestRestoreWhenQuorumIsLost(t *testing.T) {
 	keepsPhases(t, d, d.Graph())
 }
 
-// ca.crt is an input of the control plane, which a restore starts without a rolling update, and of
-// kube-proxy. If kube-proxy's rolling update wrote the file, the two would wait for each other.
+// Both the control plane and kube-proxy read ca.crt. A restore starts the control plane without a
+// rolling update, and kube-proxy waits for the control plane. The file must therefore not be
+// written as part of kube-proxy's rolling update, or the two would wait for each other.
 func TestRestoreWritesSharedFilesFirst(t *testing.T) {
 	inv := loadDraft(t, draft{masters: 1, workers: 1, runtime: "containerd", network: `"routes" {}`})
 	w := living(t, inv)

@@ -15,12 +15,12 @@ import (
 )
 
 // After an unfinished first installation, running services get no rolling update. A rolling update
-// would wait for nodes and an API server that don't exist yet. Once one member of a group has
-// passed its health check, the whole group gets a rolling update.
+// would wait for nodes and an API server that don't exist yet. As soon as a service has passed its
+// health check on one host, it gets a rolling update on all hosts of its group.
 func TestRollingUpdateNeedsPassedHealthCheck(t *testing.T) {
 	for _, c := range []struct {
 		name   string
-		record *fact.Record // the record of shaolin's runtime; the other hosts' runtimes have not passed a health check
+		record *fact.Record // the state file entry of shaolin's container runtime; the other hosts' runtimes have not passed a health check
 		want   int          // number of control-plane runtimes in the rolling update
 	}{
 		{"none is known", nil, 0},
@@ -82,8 +82,9 @@ func TestRollingUpdateOfServingCertificate(t *testing.T) {
 	}
 }
 
-// A file that an interrupted run has already written still belongs to the member's rolling update.
-// The file is recorded if the health check passes, and rolled back if the check fails.
+// An interrupted apply may have written a service's file without checking the service's health. The
+// next apply still includes that file in the service's rolling update. The file is recorded in the
+// state file if the health check passes, and rolled back if the check fails.
 func TestRollingUpdateIncludesFilesOfInterruptedApply(t *testing.T) {
 	inv, a := load(t, "lab"), newTestCA(t)
 	p := compileWith(t, inv, a)
@@ -118,8 +119,9 @@ func TestRollingUpdateIncludesFilesOfInterruptedApply(t *testing.T) {
 	t.Error("the kubelet has no turn")
 }
 
-// If a crashed static pod still has its last healthy manifest, the pod is only checked, because
-// there is nothing to roll back. A manifest that an interrupted run wrote can be rolled back.
+// If a static pod has crashed with the manifest that last passed a health check, the apply only
+// checks the pod, because there is no better manifest to roll back to. If an interrupted apply
+// wrote the manifest, the apply can roll it back.
 func TestRollingUpdateOfCrashedStaticPod(t *testing.T) {
 	inv := loadDraft(t, draft{masters: 3, workers: 1, runtime: "containerd", network: "\"routes\" {}", minor: 36, kubernetes: 2, etcd: 7})
 	w := living(t, inv)
@@ -170,8 +172,8 @@ func TestRollbackUsesDistributionPaths(t *testing.T) {
 	}
 }
 
-// Members with an expired certificate count as down. They don't wait for healthy peers, because no
-// peer can be healthy.
+// A service with an expired certificate counts as down. Its update does not wait for the service to
+// be healthy on the other hosts, because their certificates have expired too.
 func TestRollingUpdateAfterCertificatesExpired(t *testing.T) {
 	p := compile(t, load(t, "lab"))
 	unit := resource.Unit{Name: KubeletUnit}

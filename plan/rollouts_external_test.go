@@ -76,7 +76,8 @@ func TestExternalNetworkReadyChecks(t *testing.T) {
 	}
 }
 
-// Nodes are not Ready until the user installs a CNI plugin.
+// A first installation with an external pod network must not wait for any node to be Ready. Nodes
+// become Ready only after the user installs a CNI plugin.
 func TestExternalNetworkInstallationWaitsForNoNode(t *testing.T) {
 	p := settingsPlan(t, edits{`"routes"`, `"external"`})
 	for _, item := range p.Diff(newWorld(t, modelCA()).observe(p)).Items {
@@ -86,8 +87,9 @@ func TestExternalNetworkInstallationWaitsForNoNode(t *testing.T) {
 	}
 }
 
-// A node stays Ready for a while after its kubelet stops. The kubelet starts again only after the
-// runtime has started.
+// If a node's kubelet is stopped, the update of its container runtime must not wait for the node to
+// be Ready, because the kubelet starts only after that update. This is true even if the API still
+// shows the node as Ready, which it does for a while after the kubelet stops.
 func TestRuntimeUpdateDoesNotWaitForAStoppedKubelet(t *testing.T) {
 	for _, network := range []string{`"routes"`, `"external"`} {
 		d := settingCase{

@@ -93,7 +93,8 @@ func TestPreflightRuntime(t *testing.T) {
 	}
 }
 
-// A host may have only one Docker.
+// Docker may come from a distribution package or from a downloaded release. A host that has Docker
+// from one source is refused if the inventory specifies the other.
 func TestPreflightDockerSource(t *testing.T) {
 	for _, tt := range []struct {
 		name, version string
@@ -176,7 +177,7 @@ func TestRegistryCredentials(t *testing.T) {
 	}
 }
 
-// An orphaned drop-in is removed before its unit restarts.
+// If the plan no longer has a systemd drop-in, the drop-in is deleted before its unit restarts.
 func TestOrphanedDropInIsRemovedBeforeRestart(t *testing.T) {
 	p := compile(t, load(t, "cri-dockerd"))
 	const dropIn = "file:/etc/systemd/system/docker.service.d/kinstall-proxy.conf"

@@ -15,7 +15,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// settingsInventory has a comment in each place where a test adds settings.
+// settingsInventory is the base inventory of the tests in this file. A test adds settings by
+// replacing a placeholder comment, such as #cluster.
 const settingsInventory = `
 cluster "model" {
   version = "1.36.3"
@@ -70,7 +71,7 @@ func settingsPlan(t *testing.T, e edits) *Plan {
 	return p
 }
 
-// settingCase installs a cluster, and plans a change of its inventory.
+// settingCase is a test case that installs a cluster and then plans a change of its inventory.
 type settingCase struct {
 	setting, name string
 	before, after edits
@@ -318,7 +319,7 @@ func TestSettingChanges(t *testing.T) {
 	}
 }
 
-// The plan must enforce every change rule.
+// For every rule in inventory.ChangeRules, some code must detect a change of the rule's setting.
 func TestEveryChangeRuleIsEnforced(t *testing.T) {
 	enforcedBy := map[string]string{
 		"host.name": "checkDepartures", "host.architecture": "checkSystem", "runtime.kind": "checkRuntime",

@@ -49,7 +49,7 @@ func (e *simEtcd) initial() string {
 	return strings.Join(all, ",")
 }
 
-// lists reports whether a host has the data of a listed member.
+// lists reports whether a host's etcd data belongs to a member in etcd's current member list.
 func (w *world) lists(host string) bool {
 	id := w.host(host).member
 	return id != 0 && w.etcd.find(func(m simMember) bool { return m.id == id }) >= 0
@@ -79,8 +79,9 @@ func (w *world) quorum() bool {
 	return all > 0 && up > all/2
 }
 
-// joins simulates etcd's start and reports whether it succeeds. A host without data either
-// bootstraps a cluster or joins one. To join, its configuration must match the member list exactly.
+// joins simulates the start of etcd on a host, and reports whether it succeeds. A host without data
+// either bootstraps a new cluster or joins the existing cluster. To join, the member list in its
+// bootstrap file must match etcd's member list exactly.
 func (w *world) joins(host string) bool {
 	h := w.host(host)
 	if h.member == 0 {
@@ -102,7 +103,7 @@ func (w *world) joins(host string) bool {
 		}
 		i := w.etcd.find(func(m simMember) bool { return m.host == host })
 		if i < 0 || w.etcd.members[i].served {
-			return false // the other members know that this member was already bootstrapped
+			return false // etcd refuses a member that has run before and now has no data
 		}
 		h.member = w.etcd.members[i].id
 		w.put(host, memberPath, fact.File{Exists: true, Type: "directory", Owner: hardening.EtcdUser, Group: hardening.EtcdUser})
@@ -165,8 +166,9 @@ func changesList(r resource.Resource) bool {
 	return false
 }
 
-// changeList changes the member list as etcd and package provision do. It fails if the current list
-// differs from the expected list. It asks for a retry as long as etcd would reject the change.
+// changeList simulates a step that changes etcd's member list. It fails if the current list differs
+// from the list that the step expects. If a real etcd would reject the change for now, it returns
+// an error that makes the caller retry.
 func (r *simRun) changeList(item Item) error {
 	w := r.w
 	observed := Observed{Cluster: fact.NewSet(fact.Host{})}
@@ -246,7 +248,8 @@ func (d draft) isMember(host string) bool {
 	return slices.Contains(d.members, host)
 }
 
-// holdsEtcd evaluates an etcd check, for the whole cluster or for one host's member.
+// holdsEtcd reports whether an etcd health check passes. The check covers either the whole etcd
+// cluster or the member on one host.
 func (w *world) holdsEtcd(inv *inventory.Inventory, c resource.Check) bool {
 	votes := func(host string) bool {
 		i := w.etcd.find(func(m simMember) bool { return m.host == host && !m.learner })

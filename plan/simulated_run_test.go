@@ -15,7 +15,8 @@ import (
 	"github.com/kinstall/kinstall/plan/rollout"
 )
 
-// The faults that a run can suffer. A fault can occur at each script that is sent to a host.
+// The faults that the simulation can inject. Each time a script is sent to a host, one of them may
+// occur.
 const (
 	crash      = "kinstall dies"
 	lostBefore = "the connection breaks before the script runs"
@@ -45,16 +46,16 @@ type simRun struct {
 	faults  map[int]string
 	moment  int
 
-	states  map[string]fact.State // the hosts' states in kinstall's memory
+	states  map[string]fact.State // kinstall's in-memory copy of each host's state file
 	pending map[StepID]fact.Record
 	started []Item
 	failed  []error // errors that would set the exit code
 
 	// State for checking the invariants.
-	begin   map[StepID]fact.Record // initial on-disk records of members and their parts
-	serving map[string]int         // start counts of the processes that were running initially
-	seen    map[StepID]bool        // members that the simulation knows to be healthy
-	proven  map[string]bool        // components whose canary has passed its health check, see programOf
+	begin   map[StepID]fact.Record // the state file entries of the services in rolling updates and of their files, from before the run
+	serving map[string]int         // for each process that was running before the run, how often it had been started
+	seen    map[StepID]bool        // the services in rolling updates that the simulation has found healthy
+	proven  map[string]bool        // components whose first updated instance (the canary) has passed its health check; see programOf
 	broken  map[string]bool        // hosts that were unreachable at some moment
 }
 
@@ -64,9 +65,9 @@ type simNode struct {
 	waiting int
 	skipped bool
 
-	asked   bool // the peer checks passed; from now on only a power cut can make a peer unhealthy
+	asked   bool // true once the other members of the group were found healthy; after that, only a power cut can make them unhealthy
 	changed []Item
-	before  map[resource.Process]string // processes before the change; nil accepts any process
+	before  map[resource.Process]string // the process identities from before the change; if nil, the health check does not require a new process
 }
 
 func (n *simNode) item() Item { return n.Items[len(n.Items)-1] }
@@ -211,8 +212,10 @@ func (r *simRun) script(host string, do func() error) error {
 	return err
 }
 
-// quiet reports whether no member is being updated. An update lasts from the member's peer checks
-// to its health check. The peer checks can't foresee a power cut during that time.
+// quiet reports whether no process is starting and no service is in the middle of its rolling
+// update. An update begins with a check that the service is healthy on the other hosts. The
+// simulation cuts power only when quiet is true, because that check can't protect against a later
+// failure.
 func (r *simRun) quiet() bool {
 	for _, h := range r.w.hosts {
 		for _, p := range h.processes {
@@ -233,7 +236,8 @@ func (r *simRun) do(what func()) {
 	r.queue = append(r.queue, func() { r.waiting = 0; what() })
 }
 
-// await retries an action as long as other actions are making progress.
+// await queues the function try, and passes its result to the callback. If try returns errNot, it
+// is retried as long as other queued actions make progress.
 func (r *simRun) await(try func() error, then func(error)) {
 	var again func()
 	again = func() {
@@ -304,7 +308,8 @@ func (r *simRun) plain(n *simNode) {
 			end(nil)
 			return
 		case item.Change.Action == resource.Verify:
-			// This step is checked at the end, like the units that this run starts.
+			// Check this step's health at the end of the run, together with the units that the run
+			// starts.
 			record := item.Change.Record
 			record.Unproven = true
 			r.started = append(r.started, item)
@@ -373,7 +378,7 @@ func (r *simRun) perform(item Item) (fact.Record, error) {
 	return record, err
 }
 
-// errStale is provision.ErrStale.
+// errStale is the simulation's equivalent of provision.ErrStale.
 var errStale = errors.New("changed on the host since it was planned")
 
 // unchanged simulates the check that a file has not changed since the plan was made. Scripts run
@@ -394,14 +399,16 @@ func (r *simRun) unchanged(item Item) error {
 	default:
 		return nil
 	}
-	// A restart writes no file, so the change's Evidence is a process ID.
+	// Skip the check for a restart. Its Evidence is a process ID and not a file digest, because a
+	// restart writes no file.
 	if a := item.Change.Action; a != resource.Deferred && a != resource.Restart && r.w.host(item.Step.Host).files[path].SHA256 != item.Change.Evidence {
 		return errStale
 	}
 	return nil
 }
 
-// adopt records a step in the in-memory states.
+// adopt stores a step's record in the in-memory copy of the state files. The method flush later
+// writes it to the hosts.
 func (r *simRun) adopt(step *Step, record fact.Record) {
 	id := string(step.Resource.ID())
 	_, orphan := step.Resource.(resource.Orphan)
@@ -508,7 +515,8 @@ func (r *simRun) ask(n *simNode) error {
 	return nil
 }
 
-// processes returns the current identity of each process that a member's checks watch.
+// processes returns the current identity of each process that a service's health checks watch.
+// Comparing identities before and after an update shows whether a process was restarted.
 func (r *simRun) processes(n *simNode) map[resource.Process]string {
 	found := map[resource.Process]string{}
 	for _, c := range n.item().Step.Rollout.After {
@@ -553,7 +561,8 @@ func (r *simRun) change(n *simNode) error {
 	return nil
 }
 
-// The method after checks that an updated member is healthy and that its process was replaced.
+// The method named after runs the health checks of an updated service. It also checks that the
+// service has a new process.
 func (r *simRun) after(n *simNode, before map[resource.Process]string) (map[resource.Process]string, error) {
 	host := n.host()
 	if r.w.host(host).down {
@@ -593,8 +602,8 @@ func (r *simRun) after(n *simNode, before map[resource.Process]string) (map[reso
 	return now, nil
 }
 
-// rollBack restores the previous files. It returns the processes that must be replaced before the
-// health check can pass.
+// rollBack restores a service's previous files. It returns the identities of the current processes,
+// so that the next health check can require new processes.
 func (r *simRun) rollBack(n *simNode) (map[resource.Process]string, error) {
 	host := n.host()
 	before := r.processes(n)

@@ -23,10 +23,12 @@ import (
 	"github.com/kinstall/kinstall/provision/pki"
 )
 
-// TestSimulatedTeam manages one simulated cluster from two real pki directories, with random edits,
-// applies, rotations, backups, restores and copies. Any command may be killed. After a command
-// succeeds, all data must be readable and no retired key may be in use. The keys that hosts use
-// must be recoverable at all times.
+// TestSimulatedTeam simulates two users who manage one cluster, each with their own real pki
+// directory. They edit, apply, rotate keys, back up, restore and copy each other's files at random,
+// and any command may be killed.
+//
+// After a command succeeds, all data must be readable and no retired key may be in use. At all
+// times, it must be possible to recover the keys that the hosts use.
 func TestSimulatedTeam(t *testing.T) {
 	seeded(t)
 	unlessSaid(t, "rapid.checks", "15")
@@ -66,7 +68,8 @@ type workstation struct {
 	key string // "" for no encryption
 }
 
-// team models the cluster as its users see it. It does not use kinstall's own records.
+// team is the state of TestSimulatedTeam. It tracks the keys in use and the retired keys by itself,
+// so that the test does not depend on kinstall's own records.
 type team struct {
 	t       *rapid.T
 	tb      testing.TB
@@ -109,8 +112,8 @@ func (m *team) inventory(d *workstation) *inventory.Inventory {
 	return inv
 }
 
-// compile opens a workstation's directory as a command does. The parameter advance names the CA to
-// rotate, or is "".
+// compile opens a workstation's pki directory and compiles its inventory, as a real command does.
+// The parameter advance names the CA to rotate, or is "".
 func (m *team) compile(d *workstation, advance string) *Plan {
 	inv := m.inventory(d)
 	var err error
@@ -167,16 +170,17 @@ func (m *team) run(command string, d *workstation, p *Plan, mayBeKilled bool) bo
 	return outcome == "succeeded"
 }
 
-// edit picks a key from a short list of names. As a result, both directories create keys of the
-// same name and reuse retired names.
+// edit sets encryption.key in a workstation's inventory to a random name. The list of names is
+// short on purpose, so that the two users often create different keys with the same name, or reuse
+// the name of a retired key.
 func (m *team) edit(d *workstation) {
 	d.key = rapid.SampledFrom([]string{"one", "two", "three", ""}).Draw(m.t, "key")
 }
 
 func (m *team) apply(d *workstation) { m.run("apply", d, m.compile(d, ""), true) }
 
-// rotate runs up to three stages of a rotation. The real command also stops when the user declines
-// a stage.
+// rotate runs one, two or all three stages of a CA rotation. Stopping early simulates a user who
+// declines the next stage.
 func (m *team) rotate(d *workstation) {
 	name := rapid.SampledFrom(AuthorityNames()).Draw(m.t, "CA")
 	for range rapid.SampledFrom([]int{3, 1, 2}).Draw(m.t, "stages") {
@@ -203,7 +207,8 @@ func (m *team) restore(d *workstation) {
 	m.run("restore", d, m.compile(d, "").Restore(resource.Snapshot{SHA256: "backup", Revision: 1, Contents: m.restores}), true)
 }
 
-// copy copies the other directory's inventory or pki/, even if it is older.
+// The method copy overwrites a workstation's inventory or pki directory with the other user's, even
+// if the other user's is older.
 func (m *team) copy(to *workstation) {
 	from := m.dirs[1-slices.Index(m.dirs[:], to)]
 	if rapid.Bool().Draw(m.t, "inventory") {
@@ -222,7 +227,8 @@ func (m *team) copyPKI(from, to *workstation) {
 	}
 }
 
-// recover recovers the keys from the hosts. This must bring any directory up to date.
+// The method recover simulates `kinstall recover`, which fetches the keys from the hosts.
+// Afterwards the pki directory must be up to date, whatever its state was before.
 func (m *team) recover(d *workstation) {
 	p := m.compile(d, "")
 	record, holders := p.KeyRecord(m.w.observe(p))

@@ -23,9 +23,9 @@ import (
 // badLevel is an invalid log level. A simulated process that reads it at startup fails.
 const badLevel = "no-such-level"
 
-// world simulates the parts of hosts and of a cluster that plans query: files, processes with the
-// files that they loaded at startup, and the hosts' state files. It knows nothing about the
-// invariants that the tests check.
+// world is a simulated set of hosts with their cluster. It models what a plan can query: files,
+// processes with the files that they loaded at startup, and the hosts' state files. It does not
+// check any invariants, because the tests do that.
 type world struct {
 	tb     testing.TB
 	testCA testCA
@@ -45,7 +45,8 @@ type world struct {
 	// started, if not nil, is called each time a process starts.
 	started func(host, name string, p *simProcess)
 	etcd    simEtcd
-	// intercept, if not nil, may execute a step in place of the simulation.
+	// intercept, if not nil, is called before each step. If it returns true, it has executed the
+	// step, and the simulation does not.
 	intercept func(host string, item Item) (_ fact.Record, done bool)
 }
 
@@ -74,15 +75,15 @@ type simProcess struct {
 	running   bool
 	starting  bool // will run in a moment
 	unhealthy bool // has failed
-	// withKubelet marks a pod that was restarted by its kubelet's restart.
+	// withKubelet is true for a pod that was restarted because its kubelet restarted.
 	withKubelet bool
 	// version is the Kubernetes version in the process's binary or manifest, or "" if the process
 	// is not part of Kubernetes.
 	version string
 	// port is the port on which a load balancer listens, or 0 for other processes.
 	port int
-	// If the map only is not nil, it contains the digests of the files that the process requires.
-	// The process fails to start with any other files.
+	// The field named only injects a fault. If it is not nil, it maps paths to digests, and the
+	// process fails to start unless its files have exactly these digests.
 	only map[string]string
 }
 
@@ -128,9 +129,13 @@ func (w *world) write(host, path string, content []byte, own resource.Ownership)
 	return sum
 }
 
-// has reports whether the host has all required files (the parameter only), and the process has
-// loaded no other files. After a rollback, the simulation gives a process the file list of the new
-// configuration. Files that are used only by the old configuration are still on disk.
+// has reports whether a process with an injected fault may start. The first map holds the required
+// digests by path. Each of those files must be on the host, and the process must have loaded no
+// other content.
+//
+// The required files are looked up on the host and not in the second map. After a rollback, the
+// simulation still gives the process the file list of the new configuration, which may lack a file
+// of the old configuration.
 func (h *simHost) has(only, loaded map[string]string) bool {
 	for path, sum := range only {
 		if h.files[path].SHA256 != sum {
@@ -145,7 +150,8 @@ func (h *simHost) has(only, loaded map[string]string) bool {
 	return true
 }
 
-// start starts or restarts a process. Whether the process works depends on the files that it reads.
+// start starts or restarts a simulated process. The process fails if, for example, one of the files
+// in reads contains badLevel.
 func (w *world) start(host, name string, pod bool, reads []string) {
 	w.pass()
 	h := w.host(host)
@@ -252,7 +258,8 @@ func (w *world) runs(host, process string) bool {
 	return p != nil && p.running
 }
 
-// up counts the hosts of a role that run a process, and all hosts of that role.
+// up counts the hosts with a role on which the given process is running. The second result counts
+// all hosts with that role.
 func (w *world) up(inv *inventory.Inventory, role, process string) (up, all int) {
 	for _, h := range inv.With(role) {
 		all++
@@ -284,7 +291,7 @@ func (w *world) passes(inv *inventory.Inventory, g resource.Gate) bool {
 	})
 }
 
-// holds evaluates a check once, like the checks in package provision.
+// holds reports whether a health check passes now. It simulates the checks in package provision.
 func (w *world) holds(inv *inventory.Inventory, c resource.Check) bool {
 	switch c.Kind {
 	case resource.CheckEtcd:
@@ -328,7 +335,7 @@ func (w *world) holds(inv *inventory.Inventory, c resource.Check) bool {
 	case resource.CheckNode:
 		return w.api(inv) && w.ready(c.Host)
 	}
-	return true // the caller checks processes, and packets always arrive
+	return true // the remaining checks pass: the caller checks processes itself, and the simulated network never fails
 }
 
 // observe answers a plan's queries.
@@ -577,7 +584,7 @@ func (w *world) carryOut(host string, item Item, digests map[string]string) fact
 			return change.Record
 		}
 		content := h.files[r.Takes.Path].Content
-		if change.Evidence == "" { // the kubelet obtains the certificate at startup
+		if change.Evidence == "" { // the kubelet requests the certificate itself when it starts
 			content = w.testCA.issue(w.tb, r.Wanted)
 		}
 		return know(fact.KindCertificates, r.Wanted.Path, fact.Certificates{Exists: true, Link: true, PEM: content})

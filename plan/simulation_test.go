@@ -142,8 +142,8 @@ func drawDraft(t *rapid.T) draft {
 	return d
 }
 
-// drawBalancer places a load balancer on a random number of control-plane nodes. If that number is
-// zero, a cluster of three control-plane nodes gets node-local load balancers.
+// drawBalancer places a load balancer on a random number of control-plane nodes. If it draws zero
+// and the cluster has three control-plane nodes, it selects node-local load balancers instead.
 func (d *draft) drawBalancer(t *rapid.T) {
 	d.balancers = rapid.IntRange(0, min(3, d.masters)).Draw(t, "balancers")
 	if d.balancers > 0 {
@@ -239,8 +239,8 @@ func (w *world) diff(t *rapid.T, p *Plan) *Delta {
 	return delta
 }
 
-// refused reports whether the plan has problems while hosts are down. For example, a change of
-// etcd's members is refused then.
+// refused reports whether some host is down and the plan has problems. For example, a change of
+// etcd's members may be refused while a host is down.
 func (w *world) refused(p *Plan) bool {
 	down := 0
 	for _, h := range w.hosts {
@@ -251,7 +251,8 @@ func (w *world) refused(p *Plan) bool {
 	return down > 0 && len(p.Diff(w.observe(p)).Problems) > 0
 }
 
-// whole reports whether all hosts are up and the API responds. Removing a host requires both.
+// whole reports whether all hosts are up and the API responds. kinstall can remove a host only in
+// that state.
 func (w *world) whole(inv *inventory.Inventory) bool {
 	for _, h := range w.hosts {
 		if h.down {
@@ -281,12 +282,12 @@ func unlessSaid(t *testing.T, name, value string) {
 	t.Cleanup(func() { _ = given.Value.Set(given.DefValue) })
 }
 
-// TestSimulation applies pairs of inventories to simulated hosts, injects random faults, and checks
-// kinstall's guarantees:
+// TestSimulation installs a random inventory on simulated hosts, and then applies a random change
+// to it while it injects faults. It checks these guarantees:
 //   - kinstall never causes a loss of quorum.
 //   - Rolling updates respect their batch size.
-//   - Nothing is recorded without a health check.
-//   - Every run ends converged or rolled back.
+//   - No change is recorded in a state file before it has passed a health check.
+//   - In the end, the hosts match the inventory, or the change is rolled back.
 func TestSimulation(t *testing.T) {
 	seeded(t)
 	rapid.Check(t, func(rt *rapid.T) {
@@ -319,7 +320,7 @@ func TestSimulation(t *testing.T) {
 		next := compileWith(t, loadDraft(t, second), a)
 		moved := second.members != nil
 		if moved && second.bad == "etcd" {
-			second.bad = "" // a joining host would have no previous files to roll back to
+			second.bad = "" // don't give etcd a bad flag while a member moves, because the joining host has no previous files to roll back to
 			next = compileWith(t, loadDraft(t, second), a)
 		}
 		w.upset(rt, !moved, second.bad != "etcd")
@@ -338,12 +339,11 @@ func TestSimulation(t *testing.T) {
 	})
 }
 
-// One run installs every example inventory completely, in any valid step order. End-to-end tests
-// show the same on real machines.
+// A single apply installs each example inventory completely, in whatever valid order its steps run.
+// The end-to-end tests check the same on real machines.
 func TestSimulatedExamples(t *testing.T) {
 	seeded(t)
-	// Each rapid check tests one step order on many hosts, so a few checks are enough for routine
-	// runs.
+	// Each random case installs many hosts and is slow. By default, run only a few cases.
 	unlessSaid(t, "rapid.checks", "5")
 	a := modelCA()
 	for _, pattern := range []string{"../inventories/*.hcl", "../inventories/*/*.hcl"} {
@@ -395,12 +395,13 @@ func TestSimulatedInterruptions(t *testing.T) {
 }
 
 // upset injects these faults at random:
-//   - A process works only with its current files. The parameter etcd allows this fault in etcd.
+//   - A process fails to start if any of its files changes. This can affect etcd only if the
+//     parameter etcd is true.
+//   - One of three etcd members loses its data. This happens only if the parameter wipe is true.
 //   - A host loses power.
-//   - One of three etcd members loses its data. The parameter wipe allows this fault.
 //
-// Both parameters are false if a member moves or gets an invalid flag, because that member needs a
-// state to roll back to.
+// The caller sets etcd to false if an etcd member moves, and wipe to false if etcd gets an invalid
+// flag. Otherwise a failing member could have no working state to roll back to.
 func (w *world) upset(t *rapid.T, etcd, wipe bool) {
 	hosts := slices.Sorted(maps.Keys(w.hosts))
 	if rapid.IntRange(0, 3).Draw(t, "one that does not take it") == 0 {
@@ -517,8 +518,9 @@ func (w *world) apply(t *rapid.T, p *Plan, faults bool) *simRun {
 	return r
 }
 
-// converge applies until there are no changes left. If a component has an invalid flag, it checks
-// instead that every run fails and is rolled back.
+// converge repeats the apply until there are no changes left. If the parameter bad names a
+// component with an invalid flag, converge instead checks that every apply fails and is rolled
+// back.
 func (w *world) converge(t *rapid.T, p *Plan, bad string) {
 	const most = 4
 	for range most {
@@ -542,8 +544,9 @@ func (w *world) converge(t *rapid.T, p *Plan, bad string) {
 	}
 }
 
-// wellAsBefore checks that all processes still run. The exception is a removed etcd member that
-// lost its data. Its unit is deleted only after everything else has succeeded.
+// wellAsBefore checks that all processes are still running. It skips etcd on a host that is no
+// longer in the member list. That etcd has lost its data, and its unit is deleted only after all
+// other steps have succeeded.
 func (w *world) wellAsBefore(t *rapid.T) {
 	for _, name := range slices.Sorted(maps.Keys(w.hosts)) {
 		for _, process := range slices.Sorted(maps.Keys(w.hosts[name].processes)) {
@@ -555,7 +558,8 @@ func (w *world) wellAsBefore(t *rapid.T) {
 	}
 }
 
-// mayTake checks, just before a member restarts, that all its peers are running.
+// mayTake fails the test if a service is about to restart while the same service is down on another
+// host of its group.
 func (r *simRun) mayTake(n *simNode) {
 	host := n.host()
 	for _, of := range []struct{ step, process, role, group string }{
@@ -565,7 +569,7 @@ func (r *simRun) mayTake(n *simNode) {
 		id := string(n.item().Step.Resource.ID())
 		if kubelet := r.w.host(host).processes[KubeletUnit]; of.process == layout.APIServerPod && id == string(layout.UnitID(KubeletUnit)) &&
 			kubelet != nil && inventory.MinorsBetween(kubelet.version, r.inv.Cluster.Version) != 0 {
-			id = of.step // the kubelet upgrade also restarts the pods
+			id = of.step // treat the kubelet upgrade as a restart of this static pod, because it restarts the pod too
 		}
 		if id != of.step || !r.w.runs(host, of.process) {
 			continue
@@ -594,13 +598,13 @@ func (r *simRun) promises() {
 		}
 		name := processName(n.item())
 		if p := r.w.host(n.host()).processes[name]; p != nil && p.withKubelet {
-			continue // mayTake has checked this
+			continue // the pod restarts with its kubelet, and mayTake has checked that this is safe
 		}
 		if _, served := r.serving[n.host()+"/"+name]; served && name != "" && !r.w.host(n.host()).down && !r.w.runs(n.host(), name) {
 			away[n.Turn.Group]++
 		}
 	}
-	unproven := map[string]int{} // number of members that are down, for each component whose canary has not passed
+	unproven := map[string]int{} // for each component whose canary has not passed its health check yet, the number of instances that are down
 	for _, g := range Groups(r.inv) {
 		most := max(1, g.AtOnce)
 		if program := programOf(g); !r.proven[program] {
@@ -615,7 +619,8 @@ func (r *simRun) promises() {
 	}
 }
 
-// programOf returns the name of a group's component. Groups of the same component share one canary.
+// programOf returns the name of the component that a rolling update group changes. All groups of
+// one component share a single canary, which is the first instance to change.
 func programOf(g rollout.Group) string {
 	if g.Program != "" {
 		return g.Program
@@ -633,7 +638,7 @@ func processName(item Item) string {
 	return ""
 }
 
-// witness marks a member as healthy if its process runs with the files that are on disk.
+// witness marks a service as healthy if its process has loaded the current versions of its files.
 func (r *simRun) witness(n *simNode) {
 	h := r.w.host(n.host())
 	name := processName(n.item())
@@ -647,7 +652,8 @@ func (r *simRun) witness(n *simNode) {
 	r.seen[n.item().Step.ID()] = true
 }
 
-// ended checks the outcome of a member's update.
+// ended fails the test if a failed update could not be rolled back, although all hosts were
+// reachable.
 func (r *simRun) ended(c rollout.Command) {
 	if c.Kind == rollout.Failed && c.Stands == rollout.Unrestored && len(r.broken) == 0 {
 		r.fatalf("%s could not be rolled back: %v", c.Member, c.Err)

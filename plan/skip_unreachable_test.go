@@ -31,7 +31,8 @@ func simulatedCluster(t *testing.T, rt *rapid.T) (*world, draft) {
 	return w, d
 }
 
-// story runs a scenario whose steps execute in random valid orders.
+// story runs a test scenario several times. Each time, the steps of an apply run in a different
+// valid order.
 func story(t *testing.T, tell func(*rapid.T)) {
 	t.Helper()
 	seeded(t)
@@ -113,8 +114,9 @@ func TestSkipUnreachableWorker(t *testing.T) {
 	})
 }
 
-// While a control-plane node is down, changes that need it as a healthy peer are postponed. Steps
-// that depend on those changes are postponed too. Unrelated changes are applied.
+// While a control-plane node is down, a service on the other nodes is not restarted if the restart
+// needs that node to take over. The steps that depend on such a restart are postponed too.
+// Unrelated changes are applied.
 func TestSkipUnreachableControlPlaneNode(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
@@ -157,8 +159,9 @@ func TestSkipUnreachableControlPlaneNode(t *testing.T) {
 	})
 }
 
-// A member's inputs are recorded only after the member passes its health check with them. The
-// inputs of a postponed member are therefore not recorded.
+// A service's files are recorded in the state file only after the service has passed its health
+// check with them. If the service's update is postponed, its files are therefore not recorded, even
+// if they are already written.
 func TestSkipDoesNotRecordPostponedMembers(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
@@ -237,8 +240,9 @@ func TestSkipPostponesDeletions(t *testing.T) {
 	})
 }
 
-// A new CA is postponed, because the skipped host would not trust the hosts that use it. A CA file
-// that one host has lost is still restored.
+// Switching to a new CA is postponed, because the unreachable host would not trust certificates
+// from that CA. If a reachable host has only lost its file of the current CA, that file is still
+// restored.
 func TestSkipPostponesCAChanges(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		w, d := simulatedCluster(t, rt)
@@ -267,8 +271,9 @@ func TestSkipPostponesCAChanges(t *testing.T) {
 	})
 }
 
-// For any host that is down and any change, the other hosts converge. The whole cluster converges
-// when the host is back.
+// The test powers off a random host and applies a random change. The reachable hosts must then
+// match the inventory, except for the postponed changes. When the host is back, the next applies
+// must update the whole cluster.
 func TestSkipSimulation(t *testing.T) {
 	story(t, func(rt *rapid.T) {
 		first := drawDraft(rt)
@@ -385,8 +390,8 @@ func TestSkipUnreachableLoadBalancer(t *testing.T) {
 	})
 }
 
-// An apply does not start without an etcd quorum. It also needs locks on a majority of the hosts,
-// to exclude other applies.
+// With -skip-unreachable, an apply still needs an etcd quorum. It must also lock a majority of the
+// control-plane and etcd hosts, so that no other apply can run.
 func TestSkipRequiresMajority(t *testing.T) {
 	for _, c := range []struct{ down, want string }{
 		{"", ""},
@@ -412,7 +417,8 @@ func TestSkipRequiresMajority(t *testing.T) {
 	}
 }
 
-// The etcd members and the control-plane nodes are on separate hosts.
+// If etcd runs on separate hosts, an etcd quorum is not enough. At least one control-plane node
+// must be reachable too.
 func TestSkipRequiresControlPlaneWithSeparateEtcd(t *testing.T) {
 	inv := load(t, "split")
 	p := compile(t, inv)

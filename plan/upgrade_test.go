@@ -47,8 +47,8 @@ func upgradable(minor, patch int) draft {
 	}
 }
 
-// The golden file shows one of many valid orders in which processes are upgraded. TestUpgradeEdges
-// checks the dependencies.
+// The golden file shows the order in which an upgrade restarts processes. This is only one of many
+// valid orders. TestUpgradeEdges checks the dependencies that every order must respect.
 func TestUpgradeOrder(t *testing.T) {
 	w := living(t, loadDraft(t, upgradable(35, 4)))
 	var got strings.Builder
@@ -74,9 +74,9 @@ func TestUpgradeOrder(t *testing.T) {
 	}
 }
 
-// A minor upgrade has the required dependencies in every inventory with Kubernetes. No process may
-// be newer than an API server that it uses. All images are imported before the first API server
-// changes.
+// The test checks the order of a minor upgrade for every test inventory with Kubernetes. No process
+// may be upgraded before an API server that it uses. All images must be imported before the first
+// API server changes.
 func TestUpgradeEdges(t *testing.T) {
 	for name, inv := range variants(t) {
 		if !inv.Kubernetes() || inv.Network.Kind == inventory.NetworkExternal {
@@ -354,7 +354,8 @@ func TestFailedUpgradeIsRolledBack(t *testing.T) {
 				if slices.Contains(c.is, process) {
 					want = "1.36.3"
 				}
-				// These two components are in one group, so their order is not defined.
+				// The controller manager and the scheduler are in the same rolling update group, so
+				// either may be upgraded first.
 				if c.process == layout.ControllerPod && process == layout.SchedulerPod {
 					continue
 				}
@@ -391,9 +392,9 @@ func TestUpgradeInterrupted(t *testing.T) {
 	})
 }
 
-// Adjacent minor versions may run side by side. Their plans differ only in version numbers,
-// including the apiVersion of AuthenticationConfiguration. Their API servers and kubelets get the
-// same arguments.
+// During an upgrade, two adjacent minor versions run side by side. Their API servers and kubelets
+// must therefore get the same arguments. The two plans may differ only in version numbers, which
+// include the apiVersion of AuthenticationConfiguration.
 func TestAdjacentMinorVersionsGetSameArguments(t *testing.T) {
 	minors := inventory.SupportedMinors()
 	for i := range minors[1:] {
@@ -411,7 +412,7 @@ func TestAdjacentMinorVersionsGetSameArguments(t *testing.T) {
 				default:
 					continue
 				}
-				if s.Host != Operator { // the lock file lists the downloads
+				if s.Host != Operator { // skip the lock file, because it lists different downloads for each version
 					text = strings.ReplaceAll(text, "apiVersion: "+component.AuthenticationVersion(inv.Cluster.Version)+"\nkind: Auth", "apiVersion: VERSION\nkind: Auth")
 					found[s.ID()] = strings.ReplaceAll(text, inv.Cluster.Version, "VERSION")
 				}
@@ -449,9 +450,9 @@ func TestUpgradeOfKubelets(t *testing.T) {
 	golden(t, "testdata/upgrade/kubelets.txt", []byte(got.String()))
 }
 
-// An apply that was killed during an API server's update left that server drained. The server must
-// pass its health check before the load balancers add it back. Only then can the next server be
-// drained and updated.
+// An apply was killed during an API server's update, so the load balancers still exclude that
+// server. The next apply must first check that the server is healthy, and then add it back to the
+// load balancers. Only then may it drain and update the next server.
 func TestUpgradeReturnsDrainedServerToBalancers(t *testing.T) {
 	w := living(t, loadDraft(t, upgradable(35, 4)))
 	p := compileWith(t, loadDraft(t, upgradable(36, 3)), modelCA())
@@ -464,7 +465,7 @@ func TestUpgradeReturnsDrainedServerToBalancers(t *testing.T) {
 		}
 	}
 	for _, s := range p.Steps {
-		if manifest, ok := s.Resource.(resource.StaticPod); ok && s.Host == "master-1" && s.Resource.ID() == pod { // written, but not checked yet
+		if manifest, ok := s.Resource.(resource.StaticPod); ok && s.Host == "master-1" && s.Resource.ID() == pod { // the killed apply wrote this manifest, but did not run the health check
 			h, _ := p.Inventory.Host(s.Host)
 			text, _ := manifest.Render(w.facts(h, p.Queries(s.Host)))
 			w.write(s.Host, manifest.Path, []byte(text), manifest.Own())

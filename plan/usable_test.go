@@ -132,8 +132,8 @@ func TestFailuresThatBreakPods(t *testing.T) {
 	}
 }
 
-// A failure is reported as drift that the apply can't fix by writing anything. The apply waits
-// until the failure is gone.
+// A failure that keeps pods from working is reported as drift. The apply changes nothing for it,
+// because no file would fix it. The apply only waits until the failure is gone.
 func TestFailuresThatBreakPodsAreDrift(t *testing.T) {
 	p := compile(t, load(t, "three-masters"))
 	name := p.Inventory.Nodes()[0].Name

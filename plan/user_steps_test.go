@@ -30,8 +30,9 @@ func withSteps(t *testing.T, steps ...*inventory.UserStep) (*Plan, []string) {
 	return p, problems
 }
 
-// A step's files are written after its packages, and its unit gets a rolling update across its
-// hosts. A file that is not world-readable is not shown.
+// A user step writes its files after it installs its packages. Its unit restarts in a rolling
+// update across the step's hosts. The plan does not show the content of a file that is not
+// world-readable.
 func TestUserSteps(t *testing.T) {
 	p, problems := withSteps(t, &inventory.UserStep{
 		Name: "exporter", Roles: []string{inventory.RoleWorker}, Packages: []string{"exporter"}, Files: map[string]string{"/etc/exporter/key": "/key"}, Mode: 0o600, Unit: "exporter.service",
@@ -92,8 +93,9 @@ func TestUserStepsCannotManageKinstallResources(t *testing.T) {
 	}
 }
 
-// The hosts of a step share a secret. The secret is first created on the local machine. On the
-// hosts, the step's user owns it. The unit restarts when the secret changes.
+// All hosts of a user step get the same secret, which is first created on the local machine. On
+// each host, the secret's file belongs to the user that the step names. The step's unit restarts
+// when the secret changes.
 func TestUserStepSecret(t *testing.T) {
 	p, problems := withSteps(t, &inventory.UserStep{
 		Name: "registry", Roles: []string{inventory.RoleWorker}, Packages: []string{"docker-registry"}, Mode: 0o644, User: "docker-registry",
@@ -176,7 +178,8 @@ func TestUserStepCertificate(t *testing.T) {
 	}
 }
 
-// A certificate for the API's name would let its holder impersonate the API server.
+// A user step may not request a certificate for a name or address of the API server. Whoever has
+// that certificate could impersonate the API server.
 func TestUserStepCertificateCannotImpersonateAPIServer(t *testing.T) {
 	for _, name := range []string{"kubernetes.default.svc", "*.default.svc", "10.96.0.1"} {
 		_, problems := withSteps(t, &inventory.UserStep{Name: "registry", Certificate: "/etc/tls.crt", CertSANs: []string{name}, Place: "lab.hcl:12"})

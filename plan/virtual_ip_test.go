@@ -100,7 +100,7 @@ func TestPreflightVirtualIP(t *testing.T) {
 		networks    []string
 		mac         string
 		holder      string
-		shared      bool // the host that has the virtual IP has run keepalived until now
+		shared      bool // the host that has the virtual IP got it from kinstall's keepalived
 		unreachable string
 		want        string
 	}{
@@ -185,8 +185,8 @@ func TestVirtualIPHolderIsUpdatedLast(t *testing.T) {
 	}
 }
 
-// A virtual IP needs a second host for failover. The next apply would reject an inventory with only
-// one such host.
+// A virtual IP needs a second host for failover. Removing one of its two hosts is therefore
+// refused, because the next apply would reject the remaining inventory.
 func TestVirtualIPNeedsTwoHosts(t *testing.T) {
 	_, err := load(t, "virtual-address").Without([]string{"balancer-2"})
 	if err == nil || err.Error() != "only balancer-1 would be left to hold the virtual IP "+vip+" without balancer-2" {

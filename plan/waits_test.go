@@ -47,7 +47,7 @@ func TestWaits(t *testing.T) {
 	}
 }
 
-// A step that depends on all of a host's changes does not take quadratic time.
+// Waits must not take quadratic time if one step depends on thousands of changes on a host.
 func TestWaitsIsNotQuadratic(t *testing.T) {
 	const many = 3000
 	var steps []string

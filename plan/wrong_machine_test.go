@@ -11,7 +11,8 @@ import (
 func TestSwappedAddressesAreRefused(t *testing.T) {
 	a := newTestCA(t)
 	old := labWith(t, a)
-	// Each kind of evidence must be enough by itself.
+	// kinstall can identify a machine by its recorded name, its certificates or its SSH host key.
+	// Each of these must be enough by itself.
 	evidence := map[string]func(observed Observed, name string, o *Observation){
 		"recorded name": func(_ Observed, name string, o *Observation) { o.Facts.Host.State.Host = name },
 		"certificates":  func(Observed, string, *Observation) {},
