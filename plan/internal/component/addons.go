@@ -11,9 +11,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Rendered returns the key of an add-on's chart in OperatorFiles. The key is not a path, because
-// two add-ons may use the same chart. Compile uses only the first line of the content, so that the
-// history shows whether the chart has changed.
+// Rendered returns the key under which the map of local files (see OperatorFiles) holds an add-on's
+// rendered chart. The key includes the add-on's name, because two add-ons may use the same chart.
+// Compile reads only the first line of that content, which lets the history of applies detect a
+// changed chart.
 func Rendered(a *inventory.Addon) string { return a.Chart + " of " + a.Name }
 
 // ManifestsOf returns the paths of an add-on's manifests. If the add-on has a chart, the list ends
@@ -37,7 +38,7 @@ func addonFiles(inv *inventory.Inventory) []policyFile {
 		for _, path := range ManifestsOf(a) {
 			files = append(files, policyFile{
 				path: path, role: fmt.Sprintf("a manifest of the add-on %q", a.Name), summary: "Manifest not usable",
-				secret: true, // some hold Secrets
+				secret: true, // a manifest may contain Secrets
 				problems: func(content []byte) (problems []FileProblem) {
 					if path != Rendered(a) {
 						_, problems = ManifestObjects(content)
@@ -91,7 +92,7 @@ func (c *Compiler) addons() {
 		}
 		if a.Chart != "" && !slices.Contains(builtinNamespaces, ReleaseOf(a).Namespace) {
 			namespace := object{"apiVersion": "v1", "kind": "Namespace", "metadata": map[string]any{"name": a.Namespace}}.resource()
-			namespace.Addon, namespace.Owner, namespace.IfOwned = true, a.Name, true // the chart may also contain the namespace
+			namespace.Addon, namespace.Owner, namespace.IfOwned = true, a.Name, true // IfOwned is set because the chart may define this namespace too
 			if other, ok := owned[Identify(namespace, false)]; !ok {
 				owned[Identify(namespace, false)], objects = namespace, append(objects, namespace)
 			} else if other.Owner != a.Name {
@@ -103,8 +104,9 @@ func (c *Compiler) addons() {
 	}
 }
 
-// manifestObjectsOf returns the objects of an add-on's manifests. It also records them in the owned
-// map.
+// manifestObjectsOf returns the objects in an add-on's manifests, and adds them to the map owned.
+// An object that is already in that map is skipped. It is an error if kinstall itself defines the
+// object, or if another manifest defines it differently.
 func (c *Compiler) manifestObjectsOf(a *inventory.Addon, owned map[ObjectIdentity]resource.Object) []resource.Object {
 	var objects []resource.Object
 	for _, path := range a.Manifests {
@@ -116,7 +118,7 @@ func (c *Compiler) manifestObjectsOf(a *inventory.Addon, owned map[ObjectIdentit
 			switch other, twice := owned[Identify(r, false)]; {
 			case !twice:
 				owned[Identify(r, false)], objects = r, append(objects, r)
-			case !other.Addon || other.Digest() != r.Digest(): // several add-ons may need the same namespace
+			case !other.Addon || other.Digest() != r.Digest(): // identical duplicates are allowed, because several add-ons may need the same namespace
 				c.fail("Object applied twice", "%s:%d, a manifest of the add-on %q, contains %s %s, which another manifest or kinstall itself defines differently.", path, o.line, a.Name, r.Kind, r.Name)
 			}
 		}
@@ -124,7 +126,8 @@ func (c *Compiler) manifestObjectsOf(a *inventory.Addon, owned map[ObjectIdentit
 	return objects
 }
 
-// kindPriority sorts namespaces and CRDs first, because other objects need them.
+// kindPriority returns an object's sort key. Namespaces and CRDs come first, because other objects
+// can't be created without them.
 func kindPriority(o resource.Object) int {
 	switch o.Kind {
 	case "Namespace":
@@ -141,7 +144,7 @@ func (c *Compiler) addon(name string, objects []resource.Object, before []model.
 	var workloads []fact.Query
 	var steps []model.StepID
 	for _, r := range objects {
-		if r.IfOwned { // the release's namespace, which other add-ons may need before this one is applied
+		if r.IfOwned { // This object is the Helm release's namespace. It does not wait for the add-on's dependencies, because other add-ons may need it earlier.
 			before = append(before, c.Add(model.Cluster, r, c.served()))
 			continue
 		}
@@ -157,7 +160,7 @@ func (c *Compiler) addon(name string, objects []resource.Object, before []model.
 	c.Add(model.Cluster, AddonGate(name, workloads), before, steps)
 }
 
-// AddonGate returns the gate that waits for an add-on's workloads.
+// AddonGate returns the health check that waits until an add-on's workloads are ready.
 func AddonGate(name string, workloads []fact.Query) resource.Gate {
 	return resource.Gate{Check: resource.Check{Kind: resource.CheckAddon, Addon: name, Text: "the pods of " + name + " are ready"}, Asks: workloads}
 }

@@ -18,7 +18,7 @@ func PulledImages(inv *inventory.Inventory, contents map[string][]byte) []string
 	var missing []string
 	for _, a := range inv.Addons {
 		for _, path := range ManifestsOf(a) {
-			objects, _ := ManifestObjects(contents[path]) // validate and plan report the problems
+			objects, _ := ManifestObjects(contents[path]) // the commands validate and plan report invalid manifests
 			for _, o := range objects {
 				for _, image := range imagesIn(map[string]any(o.object)) {
 					if !there[fullName(image)] {
@@ -32,7 +32,8 @@ func PulledImages(inv *inventory.Inventory, contents map[string][]byte) []string
 	return slices.Compact(missing)
 }
 
-// imagesIn returns the images of all containers in a value.
+// imagesIn returns the images of all containers and init containers that occur at any depth in a
+// decoded JSON value.
 func imagesIn(value any) (images []string) {
 	switch value := value.(type) {
 	case map[string]any:

@@ -17,7 +17,7 @@ type manifestObject struct {
 // ManifestObjects reads a file of YAML or JSON documents.
 func ManifestObjects(content []byte) (objects []manifestObject, problems []FileProblem) {
 	var document []byte
-	begin, number := 0, 0 // the document's first line with content, and the current line
+	begin, number := 0, 0 // line numbers: the document's first line with content, and the current line
 	end := func() {
 		found, wrong := objectsOf(document)
 		for _, o := range found {
@@ -33,7 +33,7 @@ func ManifestObjects(content []byte) (objects []manifestObject, problems []FileP
 	for line := range bytes.Lines(content) {
 		if bytes.HasPrefix(line, []byte("---")) {
 			end()
-			document, begin = bytes.Repeat([]byte("\n"), number), 0 // pad with newlines, so that problems have the file's line numbers
+			document, begin = bytes.Repeat([]byte("\n"), number), 0 // leading blank lines make the parser's line numbers match the file
 		}
 		number++
 		if text := bytes.TrimSpace(line); begin == 0 && len(text) > 0 && text[0] != '#' && !bytes.HasPrefix(line, []byte("---")) {
@@ -58,7 +58,7 @@ func objectsOf(document []byte) ([]object, []FileProblem) {
 		return nil, yamlProblems(err)
 	case json.Unmarshal(text, &o) != nil:
 		return nil, []FileProblem{{Text: "it is not an object"}}
-	case len(o) == 0: // nothing but comments
+	case len(o) == 0: // the document has only comments
 		return nil, nil
 	}
 	items, list := o["items"].([]any)
@@ -81,7 +81,8 @@ func objectsOf(document []byte) ([]object, []FileProblem) {
 	return objects, problems
 }
 
-// unusable returns why an object can't be applied repeatedly, or "".
+// unusable returns the reason why kinstall can't apply an object, or "" if it can. An object needs
+// an apiVersion, a kind and a fixed name.
 func (o object) unusable() string {
 	switch {
 	case o.text("apiVersion") == "":

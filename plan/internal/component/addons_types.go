@@ -27,8 +27,9 @@ import (
 	kjson "sigs.k8s.io/json"
 )
 
-// stableKinds holds the built-in kinds that manifests commonly use. Alpha and beta versions are
-// omitted, because their fields may be removed between releases.
+// stableKinds returns the Go types of the common built-in Kubernetes objects, which are used to
+// validate manifests. Alpha and beta versions are omitted, because a later Kubernetes release may
+// remove their fields.
 var stableKinds = sync.OnceValue(func() *runtime.Scheme {
 	scheme, groups := runtime.NewScheme(), runtime.NewSchemeBuilder(
 		admissionregistrationv1.AddToScheme, appsv1.AddToScheme, autoscalingv1.AddToScheme, autoscalingv2.AddToScheme, batchv1.AddToScheme,
@@ -37,8 +38,9 @@ var stableKinds = sync.OnceValue(func() *runtime.Scheme {
 	return Must(scheme, groups.AddToScheme(scheme))
 })
 
-// mistyped reports unknown fields and values of the wrong type in an object of a stable built-in
-// kind. It needs no cluster. path is the object's position in document: "" or "items[2].".
+// mistyped reports an object's unknown fields and its values of the wrong type, without contacting
+// a cluster. It checks only the types in stableKinds. The path argument locates the object in the
+// YAML document: "" for the whole document, or for example "items[2]." for an item of a list.
 func (o object) mistyped(document []byte, path string) []FileProblem {
 	kind := schema.FromAPIVersionAndKind(o.text("apiVersion"), o.kind())
 	if !stableKinds().Recognizes(kind) {
@@ -46,12 +48,12 @@ func (o object) mistyped(document []byte, path string) []FileProblem {
 	}
 	decode := func(value any) (unknown []error, err error) {
 		into, _ := stableKinds().New(kind)
-		text, _ := json.Marshal(value) // it was read from JSON
+		text, _ := json.Marshal(value) // can't fail: the value was decoded from JSON
 		return kjson.UnmarshalStrict(text, into)
 	}
 	problem := func(field, text string) FileProblem {
 		var root yamlnode.Node
-		_ = yamlnode.Unmarshal(document, &root) // the document has already been parsed once
+		_ = yamlnode.Unmarshal(document, &root) // can't fail: the document was parsed before
 		return fileProblemf(outline{&root}.line(path+field), "%s %s: %s %s", o.kind(), o.text("metadata", "name"), strings.TrimPrefix(field, "."), text)
 	}
 	var problems []FileProblem
@@ -76,8 +78,9 @@ func (o object) mistyped(document []byte, path string) []FileProblem {
 	return problems
 }
 
-// narrow reports the smallest parts of a value that can't be decoded. The decoder itself stops at
-// the first error and does not report its position.
+// narrow finds the fields of a value that can't be decoded, and calls report for each. The decoder
+// stops at the first error and does not give its position. narrow therefore decodes each field and
+// list element separately, recursively.
 func narrow(value any, path string, decode func(any) error, report func(path string, err error)) {
 	err := decode(value)
 	fields, isMap := value.(map[string]any)

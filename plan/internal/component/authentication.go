@@ -24,8 +24,8 @@ import (
 
 const authenticationKind = "AuthenticationConfiguration"
 
-// authentication configures how API servers authenticate clients other than by certificate or
-// service account, and which paths anonymous requests may reach.
+// authentication configures an API server's additional authentication methods, such as OIDC and
+// static tokens. It also limits the paths that anonymous requests may reach.
 func (c *Compiler) authentication(h inventory.Host, p *policies) {
 	switch a := c.Inventory.Authentication; {
 	case a != nil && (len(a.OIDC) > 0 || a.ConfigFile != ""):
@@ -51,9 +51,9 @@ func StaticTokens(inv *inventory.Inventory) string {
 	return ""
 }
 
-// limitsAnonymous reports whether kinstall restricts anonymous requests to the health endpoints.
-// The restriction needs a configuration file. API servers reject that file if the user also
-// configures authentication with flags.
+// limitsAnonymous reports whether kinstall restricts anonymous requests to the health endpoints. It
+// does so with CIS hardening, unless the user configures authentication with flags. The restriction
+// needs a configuration file, and API servers refuse to combine that file with those flags.
 func limitsAnonymous(inv *inventory.Inventory) bool {
 	if inv.Cluster.Hardening != inventory.HardeningCIS {
 		return false
@@ -76,7 +76,8 @@ func AuthenticationVersion(kubernetes string) string {
 	return apiserverv1.SchemeGroupVersion.String()
 }
 
-// AuthenticationBeta has the same fields as v1.
+// AuthenticationBeta is the apiVersion of AuthenticationConfiguration before Kubernetes 1.34. It
+// has the same fields as v1.
 const AuthenticationBeta = apiserverv1.GroupName + "/v1beta1"
 
 // authenticationContent returns the user's AuthenticationConfiguration, or builds one from the OIDC
@@ -121,8 +122,9 @@ func authenticator(o *inventory.OIDC, caPEM []byte) apiserverv1.JWTAuthenticator
 	for _, claim := range slices.Sorted(maps.Keys(o.RequiredClaims)) {
 		jwt.ClaimValidationRules = append(jwt.ClaimValidationRules, apiserverv1.ClaimValidationRule{Claim: claim, RequiredValue: o.RequiredClaims[claim]})
 	}
-	// With an empty prefix, or one such as "sys", a provider could impersonate Kubernetes' own
-	// users and groups.
+	// Reject user and group names that begin with "system:", which Kubernetes reserves for itself.
+	// An OIDC provider could produce such names if the configured prefix is empty or is, for
+	// example, "sys".
 	const reserved = "system:"
 	if strings.HasPrefix(reserved, *o.UsernamePrefix) {
 		jwt.UserValidationRules = append(jwt.UserValidationRules, apiserverv1.UserValidationRule{
@@ -165,8 +167,9 @@ func AuthenticationConfig(inv *inventory.Inventory, content []byte) (*apiserverv
 	return config, append(problems, anonymousProblems(inv, o, config.Anonymous)...)
 }
 
-// anonymousProblems reports settings that would block the health checks of load balancers and
-// kubelet probes, which have no credentials.
+// anonymousProblems validates the `anonymous` field of an AuthenticationConfiguration. The health
+// endpoints must stay open to anonymous requests, because load balancers and kubelet probes send no
+// credentials.
 func anonymousProblems(inv *inventory.Inventory, o outline, anonymous *apiserverv1.AnonymousAuthConfig) []FileProblem {
 	if anonymous == nil {
 		return nil

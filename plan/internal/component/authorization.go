@@ -63,8 +63,9 @@ func authorizerTypes(a *inventory.Authorization) []string {
 	return types
 }
 
-// authorizationConfig puts the Node authorizer first, so that it alone decides on the kubelets'
-// requests. RBAC can't allow a request that an earlier webhook has denied.
+// authorizationConfig returns the API server's ordered list of authorizers. The Node authorizer is
+// first, so that no other authorizer can deny the requests that it allows to kubelets. Each webhook
+// comes before or after RBAC. A webhook before RBAC can deny a request that RBAC would allow.
 func authorizationConfig(a *inventory.Authorization) *apiserverv1.AuthorizationConfiguration {
 	config := &apiserverv1.AuthorizationConfiguration{TypeMeta: metav1.TypeMeta{APIVersion: apiserverv1.SchemeGroupVersion.String(), Kind: authorizationKind}}
 	webhooks := func(before bool) {
@@ -112,9 +113,10 @@ func authorizer(w *inventory.AuthorizationWebhook) apiserverv1.AuthorizerConfigu
 	}}
 }
 
-// WithoutTheCluster returns CEL match conditions that exempt the cluster's own requests from a
-// webhook. Without them, a webhook that denies requests or is down would fail the API servers'
-// anonymous probes. It would also block the controllers that could restart the webhook.
+// WithoutTheCluster returns CEL match conditions that keep the cluster's own requests from being
+// sent to an authorization webhook. Otherwise a webhook that denies requests or is down would make
+// the API servers' health probes fail. It would also block the controllers that could restart the
+// webhook.
 func WithoutTheCluster() []string {
 	list := func(words ...string) string { return "['" + strings.Join(words, "', '") + "']" }
 	return []string{
@@ -125,9 +127,9 @@ func WithoutTheCluster() []string {
 	}
 }
 
-// abacPolicy is a line of an ABAC policy file
-// (https://kubernetes.io/docs/reference/access-authn-authz/abac/). Kubernetes does not publish its
-// own type.
+// abacPolicy is one line of an ABAC policy file
+// (https://kubernetes.io/docs/reference/access-authn-authz/abac/). The type is defined here because
+// Kubernetes publishes no Go type for it.
 type abacPolicy struct {
 	APIVersion string `json:"apiVersion"`
 	Kind       string `json:"kind"`

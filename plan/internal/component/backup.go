@@ -12,8 +12,9 @@ func OnBackedUp(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.Has(inventory.RoleEtcd) && inv.Backup.Enabled
 }
 
-// backup adds the systemd timer that takes snapshots on an etcd member. Only the leader takes them.
-// The timer takes the first snapshot as soon as it starts, so its step waits until etcd is healthy.
+// backup adds the systemd timer for etcd snapshots to an etcd member. Every member has the timer,
+// but only the current leader takes a snapshot. The timer fires as soon as it starts, so it is
+// started only after etcd is healthy.
 func (c *Compiler) backup(h inventory.Host) {
 	if !OnBackedUp(c.Inventory, h) {
 		return

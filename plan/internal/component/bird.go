@@ -7,11 +7,11 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// bird adds the BIRD routing daemon, which announces the host's pod subnet and learns those of the
-// other hosts. A reload loses no routes.
+// bird adds the BIRD routing daemon, which announces the host's pod subnet and learns the subnets
+// of the other hosts. BIRD keeps its routes while it reloads its configuration.
 //
-// With OSPF the configuration names only the host itself, so adding or removing nodes does not
-// change it. With BGP it lists every other host.
+// With OSPF, the configuration names no other host, so it stays the same when nodes are added or
+// removed. With BGP, the configuration lists every other host.
 func (c *Compiler) bird(h inventory.Host) {
 	n := c.Inventory.Network
 	type neighbor struct{ Name, Address string }
@@ -33,7 +33,7 @@ func (c *Compiler) bird(h inventory.Host) {
 	})
 	software := resource.Package{Name: "bird2"}
 	unit := c.unitFile(h.Name, layout.BirdUnit, nil)
-	c.Add(h.Name, software, model.IDOf(h.Name, config), model.IDOf(h.Name, unit)) // installing the package starts the unit
+	c.Add(h.Name, software, model.IDOf(h.Name, config), model.IDOf(h.Name, unit)) // write the files first, because installing the package starts BIRD
 	inputs := []resource.Input{software, config, unit}
 	c.addStep(model.Step{
 		Host:      h.Name,

@@ -15,8 +15,8 @@ type Builder struct {
 	store     Authorities
 	Steps     []model.Step
 	places    map[model.StepID]int // each step's index in Steps
-	block     string               // the inventory block of the steps being added
-	user      *inventory.UserStep  // the user step being added, or nil
+	block     string               // the inventory block that configures the steps that are currently being added
+	user      *inventory.UserStep  // the `step` block that is currently being compiled, or nil
 }
 
 // NewBuilder returns a builder without steps.
@@ -24,9 +24,9 @@ func NewBuilder(inv *inventory.Inventory, lock inventory.Lock, store Authorities
 	return Builder{Inventory: inv, lock: lock, store: store, places: map[model.StepID]int{}}
 }
 
-// Add appends a step and returns its ID. If the host already has the resource, Add panics. The
-// exception is a resource kind that components share: Add then adds the dependencies to the
-// existing step.
+// Add appends a step for a resource on a host, and returns the step's ID. Adding the same resource
+// to a host twice panics, unless components may share resources of that type, such as directories.
+// In that case Add extends the dependencies of the existing step.
 func (b *Builder) Add(host string, r resource.Resource, after ...[]model.StepID) model.StepID {
 	return b.addStep(model.Step{Host: host, Resource: r}, after...)
 }
@@ -55,8 +55,8 @@ func (b *Builder) resource(host string, id resource.ID) resource.Resource {
 	return nil
 }
 
-// Authorities gives Compile access to the pki directory. A CA that does not exist yet has no
-// content.
+// Authorities gives Compile access to the CAs and keys in the pki directory. For a CA that does not
+// exist yet, the methods return empty values.
 type Authorities interface {
 	// Certificate returns a CA's certificate in PEM, or nil.
 	Certificate(name string) []byte
@@ -69,7 +69,8 @@ type Authorities interface {
 	Encrypted(name string) bool
 	// Exists reports whether the CA exists.
 	Exists(name string) bool
-	// Stage returns the stage of a CA rotation that the plan reaches, or "".
+	// Stage returns the stage of the CA's rotation that this plan will reach, or "" if the plan
+	// does not rotate the CA.
 	Stage(name string) resource.Stage
 	// EncryptionKeys returns the API servers' current and former encryption keys, by name.
 	EncryptionKeys() map[string]resource.EncryptionKeyFile

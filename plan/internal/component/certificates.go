@@ -22,7 +22,7 @@ const (
 	frontProxyName    = "front-proxy-client"
 )
 
-// certificateRow is one leaf certificate of the PKI.
+// certificateRow describes one leaf certificate and the hosts that get it.
 type certificateRow struct {
 	Path         string
 	On           Condition
@@ -38,11 +38,13 @@ type certificateRow struct {
 func CertificateTable() []certificateRow {
 	const k8s, etcd, proxy = layout.AuthorityKubernetes, layout.AuthorityEtcd, layout.AuthorityFrontProxy
 	return []certificateRow{
-		// Also a client certificate: etcd's HTTP gateway uses it to connect to its own member.
+		// etcd's server certificate is also a client certificate, because etcd's HTTP gateway uses
+		// it to connect to its own member.
 		{layout.EtcdServerCert, OnEtcd, etcd, "%s", "", true, true, etcdServerNames},
 		{layout.EtcdPeerCert, OnEtcd, etcd, "%s", "", true, true, hostNames},
 		{layout.EtcdHealthCert, OnEtcd, etcd, inventory.EtcdUserHealth, "", false, true, nil},
-		// With etcd's access control enabled, only a user with the root role may take snapshots.
+		// The backup certificate uses kinstall's own etcd user. That user has the root role, which
+		// snapshots require if etcd's access control is enabled.
 		{layout.EtcdBackupCert, OnBackedUp, etcd, EtcdClient, "", false, true, nil},
 		{layout.FlannelEtcdCert, OnFlannelEtcd, etcd, inventory.EtcdUserFlannel, "", false, true, nil},
 		{layout.APIServerEtcdCert, OnControlPlane, etcd, inventory.EtcdUserAPIServer, "", false, true, nil},
@@ -67,7 +69,8 @@ func kubeletServingRow() certificateRow {
 	return certificateRow{layout.KubeletCert, onPlannedServing, layout.AuthorityKubernetes, "system:node:%s", groupNodes, true, false, kubeletNames}
 }
 
-// authorityRow is one file on hosts that holds a CA's certificate or key, or a service account key.
+// authorityRow describes a file on hosts that holds a CA's certificate, a CA's key or a service
+// account key.
 type authorityRow struct {
 	path string
 	on   Condition
@@ -98,10 +101,12 @@ func (c *Compiler) authorityTable() []authorityRow {
 	}...)
 }
 
-// clientCA returns the path of the file that verifies API clients. The file holds only the
-// Kubernetes CA's own certificate. If that CA is an intermediate, CAFile also holds the root, which
-// pods may need to verify the API server. CAFile must then not verify clients: any certificate that
-// the root signs would be accepted, with any user and group.
+// clientCA returns the path of the CA file with which API servers verify client certificates.
+//
+// Normally that is layout.CAFile. If the Kubernetes CA is an intermediate CA, that file also holds
+// the root CA, because pods may need the root to verify the API server. The root must not be
+// trusted for clients: any certificate that it signs could then claim any user and group. A
+// separate file without the root is used in that case.
 func (c *Compiler) clientCA() string {
 	if len(c.store.Chain(layout.AuthorityKubernetes)) > 0 {
 		return layout.ClientCAFile
@@ -187,7 +192,8 @@ func (c *Compiler) certificates(h inventory.Host) {
 		}
 		certificate := model.Step{Host: h.Name, Resource: c.certificate(row, h)}
 		if row.Path == layout.APIServerCertificate {
-			// A running API server reloads this certificate; see controlPlane.
+			// A running API server reloads this certificate without a restart (see controlPlane).
+			// The change therefore needs a health check, but no drain.
 			r := c.apiServerRollout(h)
 			r.After, r.Drains = []resource.Check{c.apiServerGate(h).Check}, nil
 			certificate.Rollout = &r
@@ -220,8 +226,9 @@ func (c *Compiler) certificate(row certificateRow, h inventory.Host) resource.Ce
 	return cert
 }
 
-// credentials returns PKI files as inputs of a unit or static pod. The component then starts only
-// after the files exist, and restarts when one of them changes.
+// credentials returns a host's certificates and keys at the given paths, for use as inputs of a
+// unit or static pod. A unit or pod starts only after its inputs exist, and restarts when an input
+// changes.
 func (c *Compiler) credentials(h inventory.Host, paths ...string) []resource.Input {
 	var inputs []resource.Input
 	for _, path := range paths {

@@ -15,9 +15,10 @@ func usesExternalCloudProvider(inv *inventory.Inventory) bool {
 	return slices.ContainsFunc(inv.Nodes(), func(h *inventory.Host) bool { return h.Kubelet.Args["cloud-provider"] == "external" })
 }
 
-// tolerateUninitializedNodes lets a Deployment start before the cloud controller manager,
-// which may need cluster DNS to reach the cloud's API. Clusters without an external cloud
-// provider don't get the toleration, because adding it would restart their pods.
+// tolerateUninitializedNodes adds a toleration for UninitializedTaint to a Deployment. CoreDNS can
+// then start before the cloud controller manager, which may need DNS to reach the cloud's API.
+// Clusters without an external cloud provider don't get the toleration, because adding it would
+// restart their pods.
 func tolerateUninitializedNodes(inv *inventory.Inventory, deployment object) {
 	if !usesExternalCloudProvider(inv) {
 		return

@@ -23,14 +23,14 @@ import (
 
 // state is the desired state of a cluster.
 type state struct {
-	Steps        []model.Step // each after its dependencies
+	Steps        []model.Step // sorted so that each step comes after its dependencies
 	Addresses    []model.AddressRow
-	Fingerprints map[string]string // the inventory's settings as the history records them
-	Keyring      resource.Keyring  // the final encryption keys
-	PKI          *resource.PKICopy // describes the pki directory; nil if there is nothing to check
+	Fingerprints map[string]string // one fingerprint per inventory setting, for the history of applies
+	Keyring      resource.Keyring  // the encryption keys that API servers have after the apply
+	PKI          *resource.PKICopy // the keys in the pki directory; nil if the cluster has no keys or they can't be listed
 }
 
-// Compile runs all components. Its arguments and diagnostics are those of plan.Compile.
+// Compile builds the steps of all components. See plan.Compile for its arguments and diagnostics.
 func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, store Authorities, files map[string][]byte) (*state, hcl.Diagnostics) {
 	c := &Compiler{
 		Builder:   NewBuilder(inv, lock, store),
@@ -97,21 +97,22 @@ func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, store
 type Compiler struct {
 	Builder
 	Templates      *templates.Set
-	merges         map[string][]byte        // cache of the merged method
-	releases       map[string]Release       // by PinName
-	Subnets        map[string]netip.Prefix  // by host
-	subnetsV6      map[string]netip.Prefix  // by host; only with dual-stack
+	merges         map[string][]byte        // cached results of Compiler.merged
+	releases       map[string]Release       // downloads, by Release.PinName
+	Subnets        map[string]netip.Prefix  // pod subnets, by host name
+	subnetsV6      map[string]netip.Prefix  // IPv6 pod subnets, by host name; only with dual-stack
 	files          map[string][]byte        // local files, by path
-	modes          map[string]uint32        // of files, by path
-	names          resource.Block           // the block in /etc/hosts, the same on every host
-	namesCopy      resource.File            // the copy of that block, see copyOf
-	userImages     []Release                // images that the user names
-	requests       []resource.Object        // see certificateRequests
-	drained        map[string][]model.Drain // by the host of the drained API server
+	modes          map[string]uint32        // cached results of Compiler.mode, by path
+	names          resource.Block           // kinstall's lines in /etc/hosts, the same on every host
+	namesCopy      resource.File            // a file with a copy of the /etc/hosts lines, see copyOf
+	userImages     []Release                // the image archives in artifacts.images
+	requests       []resource.Object        // RBAC objects that let kubelets request certificates
+	drained        map[string][]model.Drain // by API server host: the load balancer configurations that drain that server
 	containerHosts []*inventory.Host        // hosts that run containers, sorted by name
-	pki            *resource.PKICopy        // see Plan.pki
-	trusted        []string                 // sources that firewalld allows, the same on every host
-	// Set only for network "routes". Both are the same on every host.
+	pki            *resource.PKICopy        // the keys in the pki directory, see NewPKICopy
+	trusted        []string                 // source addresses that firewalld allows, the same on every host
+	// The route table and the file that lists it are set only for network "routes". Both are the
+	// same on every host.
 	routes     *resource.RouteTable
 	routesCopy resource.File
 	diags      hcl.Diagnostics
@@ -143,7 +144,8 @@ func (c *Compiler) check() {
 	}
 }
 
-// resolveDigestsAndSubnets finds a digest for every release and a subnet for every node.
+// resolveDigestsAndSubnets checks that every download has a known SHA-256, and assigns a pod subnet
+// to every node.
 func (c *Compiler) resolveDigestsAndSubnets() {
 	images := map[string]Release{}
 	for _, r := range Releases(c.Inventory) {
@@ -178,7 +180,9 @@ func (c *Compiler) resolveDigestsAndSubnets() {
 	}
 }
 
-// checkFlannelSubnets rejects subnets that the lock file kept from before the subnet size changed.
+// checkFlannelSubnets rejects pod subnets that don't have the configured size, because flannel with
+// the etcd store supports only one size. The lock file keeps such subnets after the user changes
+// the size.
 func (c *Compiler) checkFlannelSubnets(attribute string, size int, subnets map[string]netip.Prefix) {
 	for _, h := range c.Inventory.ContainerHosts() {
 		if subnet, ok := subnets[h.Name]; ok && subnet.Bits() != size {
@@ -221,8 +225,8 @@ func (c *Compiler) Addresses() []model.AddressRow {
 	return rows
 }
 
-// file renders the template that is named after a path, and adds the result as the file at that
-// path.
+// file adds a file to a host. The content is rendered from the template that has the same path as
+// the file.
 func (c *Compiler) file(host, path string, data any, after ...[]model.StepID) resource.File {
 	return c.content(host, path, c.Templates.Render(path[1:], data), after...)
 }
@@ -231,8 +235,8 @@ func (c *Compiler) content(host, path string, content []byte, after ...[]model.S
 	return c.shared(host, NewFile(path, content), after...)
 }
 
-// shared adds a file that is already rendered. A file that lists all hosts is rendered only once,
-// and every host gets the same content.
+// shared adds a file whose content is already rendered. This lets callers render a file that lists
+// all hosts only once, instead of once for each host.
 func (c *Compiler) shared(host string, f resource.File, after ...[]model.StepID) resource.File {
 	f.Mode = c.mode(f.Path)
 	return c.place(host, f, after...)
@@ -287,14 +291,15 @@ func (c *Compiler) hardeningFlags(program string) map[string]string {
 	return hardening.Flags(program, c.Inventory.Cluster.Hardening, c.Inventory.Cluster.Version)
 }
 
-// directory adds a directory. Several components may add the same directory. The step also creates
-// missing parent directories, so it need not wait for their steps. A single script can therefore
-// create all directories of a host.
+// directory adds a directory to a host. Several components may add the same directory. The step
+// also creates missing parent directories, so it does not wait for the parents' steps. This lets a
+// single script create all directories of a host.
 func (c *Compiler) directory(host, path string, mode uint32, after ...[]model.StepID) {
 	c.Add(host, resource.Directory{Path: path, Ownership: resource.Ownership{Mode: mode}}, after...)
 }
 
-// parents returns the step that makes the nearest managed directory above a path.
+// parents returns the step that creates a path's closest parent directory, among the directories
+// that were added so far. It returns nil if there is no such step.
 func (c *Compiler) parents(host, of string) []model.StepID {
 	for dir := path.Dir(of); dir != "/" && dir != "."; dir = path.Dir(dir) {
 		id := model.NewStepID(host, resource.Directory{Path: dir}.ID())
@@ -310,7 +315,7 @@ func (c *Compiler) release(h inventory.Host, name string) Release {
 	if r, ok := c.releases[Release{Name: name, Architecture: h.Arch()}.PinName()]; ok {
 		return r
 	}
-	return c.releases[name] // a user's image archive
+	return c.releases[name] // a user's image archive, which has no architecture
 }
 
 func (c *Compiler) artifact(h inventory.Host, name string, after ...[]model.StepID) resource.Artifact {
@@ -366,7 +371,7 @@ func TopologicalSort(steps []model.Step) []model.Step {
 			followers[before] = append(followers[before], i)
 		}
 		if waiting[i] = len(s.After); waiting[i] == 0 {
-			ready = append(ready, i) // sorted, so it is a heap
+			ready = append(ready, i) // the indices are appended in ascending order, which is a valid heap
 		}
 	}
 	ordered := make([]model.Step, 0, len(steps))

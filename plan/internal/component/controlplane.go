@@ -20,16 +20,18 @@ import (
 // controlPlane adds the API server, controller manager and scheduler of a control-plane node as
 // static pods.
 //
-// API servers wait for etcd. Controller managers and schedulers wait for the API servers. Otherwise
-// the pods would crash, and the kubelet would delay their restart.
+// API servers start after etcd. Controller managers and schedulers start after the API servers.
+// Otherwise the pods would crash, and the kubelet would delay their restart.
 //
 // As with kubeadm, the controller manager and scheduler connect to their own host's API server, so
-// a load balancer outage does not stop them. They still wait for all API servers: their rolling
-// update checks the instances on other hosts, and each instance restarts when its API server does.
+// a load balancer outage does not stop them. They restart when that API server restarts. Their
+// rolling update checks their instances on the other hosts, so it waits until all API servers are
+// healthy.
 //
-// A pod mounts each file that it reads, and restarts when a file changes. The API server mounts the
-// PKI directory instead, because it reloads its certificates. After its serving certificate
-// changes, a health check waits until the API server presents the new certificate.
+// A pod mounts each file that it reads, and is restarted when a file changes. The API server mounts
+// the whole PKI directory instead, because it reloads its certificates without a restart. After its
+// serving certificate changes, a health check waits until the API server presents the new
+// certificate.
 func (c *Compiler) controlPlane(h inventory.Host) {
 	if !h.Has(inventory.RoleMaster) {
 		return
@@ -59,7 +61,8 @@ func (c *Compiler) controlPlane(h inventory.Host) {
 		writes:  policies.writes,
 		reread:  c.credentials(h, layout.APIServerCertificate, layout.APIServerEtcdCert, layout.APIServerNodeCert, layout.FrontProxyCert),
 		address: h.Address.String(),
-		// The probes have no credentials.
+		// The kubelet's probes send no credentials, so HTTP probes work only if anonymous requests
+		// are allowed.
 		anonymous: anonymousAsk(inv),
 		rollout:   c.apiServerRollout(h),
 		after:     append(model.IDOf(model.Cluster, c.etcdGate()), policies.after...),
@@ -102,11 +105,11 @@ type staticPod struct {
 	args      []setting
 	files     []resource.Input // files that the pod reads at startup
 	reread    []resource.Input // files that the pod reloads when they change
-	alone     []resource.Input // the subset of files outside the PKI directory
+	alone     []resource.Input // the files that are outside the PKI directory and so need their own mounts
 	mounted   []mount          // additional mounts
-	writes    []string         // directories that it writes to
-	address   string           // the address of its probes
-	anonymous bool             // the probes need no credentials
+	writes    []string         // directories that the pod writes to
+	address   string           // the address at which the kubelet probes the pod
+	anonymous bool             // the pod's health endpoints accept requests without credentials
 	rollout   model.Rollout
 	after     []model.StepID
 }
@@ -138,14 +141,14 @@ func (c *Compiler) staticPod(h inventory.Host, p staticPod) {
 		}))
 	}
 	manifest.Manifest, manifest.Elsewhere = render(nil), map[string]string{distribution.RedHat: render(redHatTrustStore)}
-	// Names must resolve before a pod starts: it gets a copy of /etc/hosts.
+	// The pod waits for the /etc/hosts entries, because it gets a copy of that file when it starts.
 	c.addStep(model.Step{Host: h.Name, Resource: manifest, Rollout: &p.rollout},
 		model.InputSteps(h.Name, manifest.Inputs), model.InputSteps(h.Name, p.reread), model.IDOf(h.Name, c.names), c.parents(h.Name, manifest.Path), p.after)
 }
 
 // mounts returns the pod's mounts: its files, the keys of its certificates, and the system's CA
-// bundle. A pod keeps seeing the old content of a mounted file that is replaced. If the pod must
-// reload a file, the file's directory is therefore mounted instead.
+// bundle. If a mounted file is replaced on the host, the pod still sees the old content. A pod that
+// reloads certificates therefore mounts the whole PKI directory instead of single files.
 func (p staticPod) mounts() []mount {
 	var all []mount
 	files := p.files
@@ -175,9 +178,9 @@ func (p staticPod) mounts() []mount {
 	return all
 }
 
-// apiServerArgs returns an API server's flags. They match kubeadm's, except that the kubelets'
-// serving certificates are verified, and that bootstrap tokens are enabled only if kubelets join
-// with them.
+// apiServerArgs returns an API server's flags. They differ from kubeadm's in two ways: the API
+// server verifies the kubelets' serving certificates, and bootstrap tokens are enabled only if
+// kubelets use them to join.
 func (c *Compiler) apiServerArgs(h inventory.Host) map[string]string {
 	inv := c.Inventory
 	args := map[string]string{
@@ -207,14 +210,15 @@ func (c *Compiler) apiServerArgs(h inventory.Host) map[string]string {
 		"service-cluster-ip-range":           strings.Join(c.serviceNetworks(), ","),
 		// A terminating API server stops listening but waits for open watches, until the kubelet
 		// kills it after 30 s. This flag closes the watches, so clients reconnect to another server
-		// at once. All supported minor versions have it.
+		// at once. All supported Kubernetes versions have the flag.
 		"shutdown-watch-termination-grace-period": "2s",
 		"tls-cert-file":        layout.APIServerCertificate,
 		"tls-private-key-file": layout.KeyFile(layout.APIServerCertificate),
 	}
 	if len(inv.With(inventory.RoleMaster)) > 1 {
-		// This is set for every kind of load balancer, so that changing the kind restarts no API
-		// server. An external load balancer may also check their readiness.
+		// The delay lets load balancers notice that a terminating API server is not ready. It is
+		// set for every type of load balancer, including an external one, so that switching the
+		// type restarts no API server.
 		args["shutdown-delay-duration"] = ShutdownDelay(inv).String()
 	}
 	if inv.Kubelet.Certificates == inventory.CertificatesRotated {
@@ -232,8 +236,9 @@ func ServiceAccountIssuer(inv *inventory.Inventory) string {
 // ServiceAccountIssuerPrefix precedes the cluster domain in the issuer of service account tokens.
 const ServiceAccountIssuerPrefix = "https://kubernetes.default.svc."
 
-// featureGates returns the flag for a component's feature gates, if there are any. The cluster's
-// gates override the defaults one by one, and the gates in the component's own flags override both.
+// featureGates returns a component's --feature-gates flag, merged from three sources. In order of
+// increasing precedence, they are the defaults argument, cluster.feature_gates, and the component's
+// own flag. It returns nil if the component's own flag needs no change.
 func (c *Compiler) featureGates(defaults, own map[string]string) map[string]string {
 	const flag = "feature-gates"
 	gates := map[string]string{}
@@ -303,7 +308,8 @@ func (c *Compiler) controllerManagerArgs(h inventory.Host) map[string]string {
 		args["cluster-signing-key-file"] = layout.CAKeyFile
 	}
 	if c.Inventory.Kubelet.Certificates == inventory.CertificatesRotated {
-		// tokencleaner deletes the expired bootstrap tokens of an interrupted apply.
+		// The tokencleaner controller deletes expired bootstrap tokens, which an interrupted apply
+		// may leave behind.
 		args["controllers"] = "*,tokencleaner"
 	}
 	return args
@@ -338,7 +344,9 @@ func probeAddress(h inventory.Host, args map[string]string) string {
 	}
 }
 
-// hostRecords adds the steps that record every host on the control-plane nodes.
+// hostRecords adds a step for each host that records the host in the state files of the
+// control-plane nodes. A later plan uses these records to notice that a host was removed from the
+// inventory.
 func (c *Compiler) hostRecords() {
 	if len(model.ControlPlane(c.Inventory)) == 0 {
 		return

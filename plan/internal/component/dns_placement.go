@@ -6,11 +6,13 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// separateDNSPods forbids two CoreDNS pods on one node. A preference is not enough: in a new
-// cluster all pods would start on the first node that is Ready, and stay there.
+// separateDNSPods adds a required anti-affinity rule, which forbids two CoreDNS pods on one node. A
+// preferred rule is not enough: in a new cluster, all pods would start on the first node that is
+// Ready, and stay there.
 //
-// The rule applies only if the control plane alone has a node for each pod and a spare one. A drain
-// then leaves no pod pending, and adding or removing workers does not restart CoreDNS.
+// The rule is added only if more control-plane nodes can run CoreDNS than there are replicas. A pod
+// from a drained node then always finds another node. Workers are not counted, so that adding or
+// removing workers does not change the rule and restart CoreDNS.
 func separateDNSPods(inv *inventory.Inventory, deployment object, replicas int) {
 	nodes := slices.DeleteFunc(inv.With(inventory.RoleMaster), func(h *inventory.Host) bool {
 		return slices.ContainsFunc(h.Taints, func(t inventory.Taint) bool {

@@ -12,9 +12,9 @@ import (
 )
 
 // dockerReloadable lists the daemon.json settings that dockerd reloads on SIGHUP
-// (https://docs.docker.com/reference/cli/dockerd/#configuration-reload-behavior).
-// dockerNetworkSettings lists the settings from which dockerd creates docker0. A change to a
-// setting in neither list restarts the daemon, which leaves containers running.
+// (https://docs.docker.com/reference/cli/dockerd/#configuration-reload-behavior). Changing any
+// other setting restarts the daemon. That restart leaves containers running, unless the setting is
+// one from which dockerd creates docker0 (see dockerNetworkSettings).
 func dockerReloadable() []string {
 	return []string{
 		"authorization-plugins", "debug", "default-runtime", "features", "insecure-registries", "labels", "live-restore",
@@ -31,12 +31,13 @@ func dockerNetworkSettings() []string {
 
 // docker adds Docker Engine, from the distribution's package or from Docker's own release.
 //
-// On hosts without Kubernetes, docker0 gets the host's pod subnet and its first address. Nodes have
-// no docker0, because pods get their addresses from CNI. Docker must not masquerade: kinstall's own
-// rules masquerade traffic that leaves the pod network, and exempt traffic between hosts.
+// On a host without Kubernetes, docker0 gets the first address of the host's pod subnet. Kubernetes
+// nodes have no docker0, because pods get their addresses from CNI. Docker's masquerading is off,
+// because it would also apply to traffic between the containers of different hosts. kinstall's own
+// rules masquerade only traffic that leaves the pod network.
 //
-// The configuration is written before the package is installed, because installing it starts the
-// daemon. docker0 therefore only ever has the planned address.
+// The configuration is written before the package is installed, because installing the package
+// starts the daemon. docker0 therefore never has an address other than the planned one.
 func (c *Compiler) docker(h inventory.Host) model.StepID {
 	inv := c.Inventory
 	rt := h.Runtime
@@ -136,7 +137,7 @@ func formatJSON(settings map[string]any) []byte {
 	return append(Must(json.MarshalIndent(settings, "", "  ")), '\n')
 }
 
-// partDigest returns a digest of some of the settings. The function argument selects them by key.
+// partDigest returns a digest of the settings whose keys the function argument selects.
 func partDigest(settings map[string]any, has func(key string) bool) string {
 	part := map[string]any{}
 	for key, value := range settings {

@@ -16,9 +16,9 @@ func EncryptionKeyName(inv *inventory.Inventory, name string) string {
 	return filepath.Join(inv.PKI.Dir, "encryption-"+name+".key")
 }
 
-// atRest adds an API server's configuration for encryption at rest. The file is not an input of the
-// static pod, because the API server reloads it without a restart. During a key rotation, package
-// keyring decides which keys the file contains.
+// atRest adds an API server's configuration file for encryption at rest. A change to the file does
+// not restart the pod, because the API server reloads it. During a key rotation, package keyring
+// decides which keys the file contains.
 func (c *Compiler) atRest(h inventory.Host, p *policies) {
 	if c.Inventory.AtRest == nil {
 		return
@@ -29,8 +29,9 @@ func (c *Compiler) atRest(h inventory.Host, p *policies) {
 	p.flags[layout.EncryptionFlag+"-automatic-reload"] = "true"
 	p.mounts = append(p.mounts,
 		mount{Name: "encryption", Path: layout.EncryptionDirectory, Type: "Directory"},
-		// Mounted even without a KMS plugin. Otherwise removing a plugin would change the mounts
-		// and restart the API server while it still needs that plugin.
+		// The KMS socket directory is mounted even if no KMS plugin is configured. Otherwise
+		// removing a plugin from the inventory would remove the mount, while the API server still
+		// needs the plugin to decrypt existing data.
 		mount{Name: "kms", Path: inventory.KMSDirectory, Type: "DirectoryOrCreate"})
 	p.after = append(p.after, model.IDOf(h.Name, resource.Directory{Path: layout.EncryptionDirectory})...)
 }
@@ -99,8 +100,9 @@ func (c *Compiler) checkAtRest() {
 	}
 }
 
-// encryptionKeys adds the key files on the local machine: the current write key, which is created
-// if it is missing, and all earlier keys.
+// encryptionKeys adds the steps for the encryption key files on the local machine. These are all
+// existing keys, and the key that the inventory names for writing. That key is created if it is
+// missing.
 func (c *Compiler) encryptionKeys() {
 	keys := c.store.EncryptionKeys()
 	names := slices.Collect(maps.Keys(keys))

@@ -16,9 +16,10 @@ import (
 
 // etcd adds an etcd member as a systemd service.
 //
-// Its flags are in two files. etcd.env is read at every start, and is an input of the unit.
-// bootstrap.env (initial-cluster and similar) matters only at the first start, and is not an input.
-// On an existing member it stays unchanged when other members join or leave.
+// The member's flags are in two files. etcd.env is used at every start, and changing it restarts
+// the member. bootstrap.env (initial-cluster and similar flags) matters only at the first start, so
+// it never causes a restart. An existing member's bootstrap.env stays unchanged when other members
+// join or leave.
 func (c *Compiler) etcd(h inventory.Host) {
 	if !h.Has(inventory.RoleEtcd) {
 		return
@@ -50,7 +51,8 @@ func (c *Compiler) etcd(h inventory.Host) {
 			"Credentials": []string{layout.EtcdServerCert, layout.KeyFile(layout.EtcdServerCert), layout.EtcdPeerCert, layout.KeyFile(layout.EtcdPeerCert)},
 		}),
 	}, credentials...)
-	// The data directory comes last, because the member is stopped while its owner changes.
+	// The data directory is the last input to be changed, because changing its owner requires
+	// stopping the member.
 	inputs = append(inputs, etcdDirectory(inv))
 	c.addService(h.Name, resource.Unit{Name: layout.EtcdService, Inputs: inputs, NoBlock: true}, c.etcdRollout(h),
 		model.InputSteps(h.Name, inputs), model.IDOf(h.Name, first), model.IDOf(h.Name, c.names), c.etcdGuard(h),
@@ -66,17 +68,19 @@ func etcdDirectory(inv *inventory.Inventory) resource.Directory {
 	}
 }
 
-// etcdCredential returns the path at which etcd reads a certificate or key. Keys belong to root, so
-// systemd gives the unit readable copies (LoadCredential= in systemd.exec(5)). The copies change
-// only at a restart. That matters because etcd rereads its certificate for each connection, and a
-// new certificate would not match the loaded key.
+// etcdCredential returns the path at which etcd reads a certificate or key. Only root can read the
+// keys, so systemd gives etcd copies when the unit starts (LoadCredential= in systemd.exec(5)).
+//
+// Certificates are copied too, so that a certificate and its key always change together. etcd
+// rereads its certificate for each connection, and would otherwise use a new certificate with the
+// old key.
 func etcdCredential(file string) string {
 	return "/run/credentials/" + layout.EtcdService + "/" + path.Base(file)
 }
 
-// BootstrapFlags returns the flags for a member's first start. With the state "new", the members
-// form a new cluster. With "existing", the member joins a cluster that has exactly this member list
-// ("NAME=URL,…").
+// BootstrapFlags returns the flags for an etcd member's first start. The cluster argument is the
+// member list, in the form "NAME=URL,…". If state is "new", these members form a new cluster. If
+// state is "existing", the member joins a running cluster, which must have exactly these members.
 func BootstrapFlags(inv *inventory.Inventory, cluster, state string) map[string]any {
 	return map[string]any{"Flags": settings(map[string]string{
 		"initial-cluster":       cluster,
@@ -85,14 +89,16 @@ func BootstrapFlags(inv *inventory.Inventory, cluster, state string) map[string]
 	})}
 }
 
-// credentialSteps returns the steps for PKI files that must exist but whose changes restart
-// nothing.
+// credentialSteps returns the steps that write a host's certificates and keys at the given paths.
+// It is for files that must exist before a service starts, but that can change without restarting
+// the service.
 func (c *Compiler) credentialSteps(h inventory.Host, paths ...string) []model.StepID {
 	return model.InputSteps(h.Name, c.credentials(h, paths...))
 }
 
-// etcdVersionFlags enables the same checks as kubeadm, under their names in this etcd version. etcd
-// 3.6 renamed the experimental flags and turned some into feature gates
+// etcdVersionFlags returns the flags for the initial corruption check and for watch progress
+// notifications, which kubeadm also sets. Their names depend on the version, because etcd 3.6
+// renamed the experimental flags and turned some into feature gates
 // (https://etcd.io/docs/v3.6/upgrades/upgrade_3_6/).
 func etcdVersionFlags(version string) map[string]string {
 	if strings.HasPrefix(version, "3.5.") {
@@ -129,7 +135,7 @@ func (c *Compiler) etcdServers() string {
 	return strings.Join(all, ",")
 }
 
-// etcdGate returns the gate that checks the whole etcd cluster.
+// etcdGate returns the health check of the whole etcd cluster.
 func (c *Compiler) etcdGate() resource.Gate {
 	members := len(c.Inventory.With(inventory.RoleEtcd))
 	text := fmt.Sprintf("%d members healthy, one leader", members)

@@ -11,10 +11,12 @@ import (
 // EtcdClient is the common name in kinstall's own etcd client certificate.
 const EtcdClient = inventory.EtcdUserKinstall
 
-// EtcdUser is an etcd user. It authenticates with a certificate that has its name.
+// EtcdUser is an etcd user. A client authenticates as this user with a certificate whose common
+// name is the user's name.
 type EtcdUser struct {
 	User string
-	// Role is either the root role or a role for this user alone, with the grants below.
+	// Role is either etcd's root role, or a role that only this user has. The grants field lists
+	// the permissions of such a role.
 	Role   string
 	grants []fact.EtcdGrant
 	// The on function reports whether an inventory needs the user. If it is nil, the user is always
@@ -22,19 +24,20 @@ type EtcdUser struct {
 	on func(*inventory.Inventory) bool
 }
 
-// EtcdUsers lists the etcd users. The members' own peer and server certificates carry host names
-// and deliberately map to no user: etcd's HTTP gateway connects to its own member with the server
-// certificate, on behalf of any client.
+// EtcdUsers lists the users that kinstall creates in etcd. docs/concepts/security.md has this list
+// as a table.
 //
-// docs/concepts/security.md has this list as a table.
+// There is deliberately no user for the members' own certificates, whose common names are host
+// names. etcd's HTTP gateway forwards requests with the member's server certificate, so every
+// client of the gateway would get that user's permissions.
 func EtcdUsers() []EtcdUser {
 	const root = resource.EtcdRootRole
 	return []EtcdUser{
 		{User: resource.EtcdRootUser, Role: root}, // etcd requires this user; no certificate has its name
 		{User: EtcdClient, Role: root},
 		{User: inventory.EtcdUserAPIServer, Role: root, on: (*inventory.Inventory).Kubernetes},
-		// `etcdctl endpoint health` reads a key, but accepts "permission denied" once a quorum has
-		// agreed. It needs no grant.
+		// The health user needs no permissions. `etcdctl endpoint health` reads a key, but it
+		// counts "permission denied" as healthy, because that answer also needs a quorum.
 		{User: inventory.EtcdUserHealth, Role: "health"},
 		{
 			User: inventory.EtcdUserFlannel, Role: "flannel",

@@ -9,8 +9,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// fingerprints returns the inventory's settings as the history records them. They include the
-// content of local files and add-ons, unless that may hold secrets.
+// fingerprints returns a fingerprint of each inventory setting, for the history of applies. The
+// fingerprints also cover the content of local files and add-ons, except content that may hold
+// secrets.
 func (c *Compiler) fingerprints() map[string]string {
 	public := map[string][]byte{}
 	for path, secret := range PolicyFiles(c.Inventory) {

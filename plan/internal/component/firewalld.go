@@ -25,8 +25,9 @@ func (c *Compiler) firewalld(h inventory.Host) {
 	c.Add(h.Name, resource.FirewalldZone{Sources: c.trusted, Ports: PublicPorts(c.Inventory, h)})
 }
 
-// PublicPorts returns the sorted ports of a host that clients outside the inventory connect to.
-// Behind a shared load balancer, the API server's port is not public.
+// PublicPorts returns the sorted ports of a host that clients outside the cluster connect to. If
+// kinstall runs a load balancer for the whole cluster, these are the load balancer's ports.
+// Otherwise it is the API server's port.
 func PublicPorts(inv *inventory.Inventory, h inventory.Host) []int {
 	var ports []int
 	b, balanced := BalancerOf(inv)

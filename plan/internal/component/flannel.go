@@ -17,7 +17,8 @@ func OnFlannelEtcd(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.RunsContainers() && FlannelIn(inv, inventory.StoreEtcd)
 }
 
-// FlannelIn reports whether the pod network is flannel with this store.
+// FlannelIn reports whether the pod network is flannel, and flannel keeps its subnets in the given
+// store (etcd or Kubernetes).
 func FlannelIn(inv *inventory.Inventory, store string) bool {
 	return inv.Network.Kind == inventory.NetworkFlannel && inv.Network.Store == store
 }
@@ -28,8 +29,9 @@ type tunnel struct {
 	Size           int // prefix length of the subnets
 }
 
-// flannelTunnels returns the interfaces whose routes flannel does not repair. With the host-gw
-// backend there are none, because flannel restores those routes itself.
+// flannelTunnels returns flannel's VXLAN interfaces. kinstall repairs their routes, because flannel
+// does not restore them if another program deletes them. With the host-gw backend the result is
+// nil, because flannel restores those routes itself.
 func flannelTunnels(inv *inventory.Inventory) []tunnel {
 	if inv.Network.Kind != inventory.NetworkFlannel || inv.Network.Backend != inventory.FlannelVXLAN {
 		return nil
@@ -72,8 +74,8 @@ func (c *Compiler) flannelNetwork() []byte {
 			config.IPv6SubnetMin = inv.Cluster.PodCIDRv6.Masked().Addr().String()
 		}
 		if inv.Network.Backend == inventory.FlannelVXLAN && inv.Network.MTU > 0 {
-			// This gives flannel's interfaces the pods' MTU. By default flannel ignores that the
-			// IPv6 header is larger.
+			// flannel subtracts its overhead from this value, so its interfaces get the pods' MTU.
+			// flannel's default would be wrong, because it ignores that the IPv6 header is larger.
 			config.Backend.MTU = inv.Network.MTU + layout.FlannelOverhead
 		}
 	}
@@ -98,8 +100,9 @@ func (c *Compiler) flannel(h inventory.Host) {
 	}
 	inputs := append([]resource.Input{
 		c.artifact(h, layout.ReleaseFlannel),
-		// This file is a copy of the configuration in etcd, which flannel reads only at startup.
-		// The file is an input of the unit, so flannel restarts when the configuration changes.
+		// flannel reads its configuration from etcd, and only at startup. This copy of the
+		// configuration is an input of the unit, so that flannel restarts when the configuration
+		// changes.
 		c.content(h.Name, layout.FlannelConfig, append(c.flannelNetwork(), '\n')),
 		c.unitFile(h.Name, layout.FlannelUnit, c.flannelStart(h)),
 	}, c.credentials(h, layout.EtcdCAFile, layout.FlannelEtcdCert)...)
@@ -140,8 +143,9 @@ func (c *Compiler) flannelStart(h inventory.Host) map[string]any {
 	}
 }
 
-// flannelStore adds the content of flannel's store: etcd keys or Kubernetes objects. The etcd keys
-// wait for the given steps, which configure etcd's access control.
+// flannelStore adds flannel's cluster-wide data, which is either etcd keys or Kubernetes objects.
+// The access argument lists the steps that configure etcd's access control. The etcd keys are
+// written after those steps.
 func (c *Compiler) flannelStore(access []model.StepID) {
 	switch {
 	case FlannelIn(c.Inventory, inventory.StoreEtcd):
@@ -151,9 +155,9 @@ func (c *Compiler) flannelStore(access []model.StepID) {
 	}
 }
 
-// flannelKeys adds the network configuration and a subnet reservation for each host, so that
-// flannel uses exactly the subnets that kinstall has assigned. A running flannel completes and
-// renews its reservation.
+// flannelKeys adds flannel's keys in etcd: the network configuration, and a subnet reservation for
+// each host. The reservations make flannel use exactly the subnets that kinstall has assigned. A
+// running flannel adds more fields to its reservation and renews it.
 func (c *Compiler) flannelKeys(access []model.StepID) {
 	keys := resource.EtcdKeys{Prefix: layout.FlannelPrefix, Keys: []resource.EtcdKey{
 		{Key: layout.FlannelPrefix + "config", Value: string(c.flannelNetwork())},
@@ -188,7 +192,7 @@ func (c *Compiler) flannelObjects() {
 	var nodes []model.StepID
 	for _, h := range inv.Nodes() {
 		nodes = append(nodes, model.IDOf(h.Name, c.image(*h, layout.ReleaseFlannelImage))...)
-		nodes = append(nodes, model.IDOf(model.Cluster, resource.Node{Name: h.Name})...) // flannel fails instead of waiting if its node has no pod CIDR
+		nodes = append(nodes, model.IDOf(model.Cluster, resource.Node{Name: h.Name})...) // wait for the Node object, because flannel fails if its node has no pod CIDR yet
 	}
 	for _, o := range c.objects("objects/flannel.yaml") {
 		switch o.kind() {
@@ -204,9 +208,9 @@ func (c *Compiler) flannelObjects() {
 	}
 }
 
-// onHosts sets the image of a host-network DaemonSet. It also configures the pods to reach the API
-// through the load balancer. The API's Service address would need kube-proxy, which may not be
-// running yet or may be disabled.
+// onHosts sets the image of a host-network DaemonSet, and makes its pods reach the API through the
+// load balancer. By default, pods use the API's Service address. That address needs kube-proxy,
+// which may be disabled or not yet running.
 func (c *Compiler) onHosts(o object, image string) {
 	inv := c.Inventory
 	container := []any{"spec", "template", "spec", "containers", 0}

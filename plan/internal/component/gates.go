@@ -37,7 +37,8 @@ func (c *Compiler) gates() {
 	// Wait for all API servers, not just the first. A server that has not loaded its RBAC rules yet
 	// rejects kubelets, which then back off for several seconds.
 	if b, ok := BalancerOf(inv); ok && b.Local {
-		// The cluster endpoint is not checked, because nodes use their local balancer instead.
+		// Check each node's local load balancer. Nodes don't use the cluster endpoint, so it is not
+		// checked.
 		for _, h := range inv.Nodes() {
 			c.Add(model.Cluster, balancerGate(h.Name, b), append(servers, model.IDOf(h.Name, resource.Unit{Name: b.Unit}))...)
 		}
@@ -88,12 +89,14 @@ func (c *Compiler) endpointGate() resource.Gate {
 	return gate
 }
 
-// balancerGate waits until the API answers through a host's load balancer.
+// balancerGate returns a health check that waits until the API answers through a host's load
+// balancer.
 func balancerGate(host string, b BalancerKind) resource.Gate {
 	return resource.Gate{Check: throughBalancer(host), Watches: []resource.Process{{Host: host, Unit: b.Unit}}}
 }
 
-// served returns the steps after which the API is available for applying objects.
+// served returns the health checks that show that the API is available. Steps that apply Kubernetes
+// objects wait for them.
 func (c *Compiler) served() []model.StepID {
 	if !c.Inventory.BalancesLocally() {
 		return model.IDOf(model.Cluster, c.endpointGate())
@@ -105,7 +108,7 @@ func (c *Compiler) served() []model.StepID {
 	return servers
 }
 
-// servedTo returns the steps after which a worker's components can reach the API.
+// servedTo returns the health checks that show that a worker can reach the API.
 func (c *Compiler) servedTo(h inventory.Host) []model.StepID {
 	if b, ok := BalancerOf(c.Inventory); ok && b.Local {
 		return model.IDOf(model.Cluster, balancerGate(h.Name, b))
@@ -120,10 +123,10 @@ func sortWatches(watches []resource.Process) {
 }
 
 const (
-	// NetworkCheck names the DaemonSet whose pods test the pod network, and the headless Service
-	// that lists their addresses.
+	// NetworkCheck is the name of the DaemonSet whose pods test the pod network. It is also the
+	// name of the headless Service that lists the addresses of those pods.
 	NetworkCheck = "network-check"
-	// CheckPods selects those pods in a fact.KindPods query.
+	// CheckPods selects the pods of the NetworkCheck DaemonSet in a fact.KindPods query.
 	CheckPods = "kube-system/" + NetworkCheck
 	// DNSPods selects the cluster DNS pods in a fact.KindPods query.
 	DNSPods = "kube-system/kube-dns"
@@ -134,11 +137,13 @@ const (
 // DNSDeployment identifies the Deployment of the cluster DNS.
 var DNSDeployment = resource.Object{APIVersion: "apps/v1", Kind: "Deployment", Namespace: "kube-system", Name: "coredns"}.ID()
 
-// UsableGate is the ID of the final gate, which checks that pods work.
+// UsableGate is the ID of the final health check: pods start on every node, reach each other and
+// resolve names.
 var UsableGate = resource.Gate{Check: resource.Check{Kind: resource.CheckUsable}}.ID()
 
-// usable adds the network check pods and a gate that waits until they work. The gate runs after
-// every step that is needed to start pods, carry their traffic or resolve names.
+// usable adds the pods that test the network, and the final health check, which waits until those
+// pods work. The check runs after every step that is needed to start pods, carry their traffic or
+// resolve names.
 func (c *Compiler) usable() {
 	inv := c.Inventory
 	var after []model.StepID

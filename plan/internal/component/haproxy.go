@@ -11,8 +11,9 @@ import (
 // haproxyListens matches the API frontend's port in a HAProxy configuration.
 var haproxyListens = regexp.MustCompile(`(?m)^frontend kinstall-apiserver .*\n\s*bind \S*:(\d+)`)
 
-// haproxyBalancer describes HAProxy in TCP mode, run by the distribution's own service. That
-// service reads kinstall's file after the default configuration, which the user still owns.
+// haproxyBalancer describes HAProxy in TCP mode, run by the distribution's own systemd service. The
+// service reads the default configuration file and then kinstall's file. kinstall leaves the
+// default file to the user.
 func haproxyBalancer() BalancerKind {
 	return BalancerKind{
 		Kind:     inventory.BalancerHAProxy,
@@ -31,9 +32,9 @@ func haproxyBalancer() BalancerKind {
 	}
 }
 
-// localBalancer describes a node-local HAProxy for the node's own components. It is a separate
-// service, independent of any other use of HAProxy on the host. The distribution's service is not
-// needed.
+// localBalancer describes an HAProxy that runs on every node and is used only by that node's
+// components. It has its own systemd unit, so it is independent of any other HAProxy on the host.
+// It does not need the distribution's haproxy.service.
 func localBalancer() BalancerKind {
 	return BalancerKind{
 		Kind:     inventory.BalancerLocal,
@@ -49,9 +50,10 @@ func localBalancer() BalancerKind {
 		credentials: []string{layout.CAFile},
 		Local:       true,
 		idle:        []string{layout.HaproxyUnit},
-		// There are too many node-local balancers to reconfigure them all for each API server
-		// restart. With anonymous-auth=false, HAProxy may still connect to a server that has just
-		// stopped. It then retries on another server.
+		// Always rely on polling, because there are too many node-local balancers to reconfigure
+		// them for each API server restart. With anonymous-auth=false, polling can't see that a
+		// server is shutting down. HAProxy may then connect to a server that has just stopped, and
+		// retries on another server.
 		Asks: func(*inventory.Inventory) bool { return true },
 	}
 }

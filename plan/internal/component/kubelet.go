@@ -18,12 +18,13 @@ var schedules = map[string]resource.Schedule{
 
 // kubelet adds a host's kubelet and its Node object.
 //
-// On a control-plane node, the kubelet uses the local API server. It starts as early as possible,
-// because it runs that API server. On a worker, the kubelet uses the load balancer. It starts once
-// the load balancer answers, so that it registers on the first attempt.
+// On a control-plane node, the kubelet uses the local API server. The kubelet starts as early as
+// possible, because it runs that API server. On a worker, the kubelet uses the load balancer. It
+// starts once the load balancer answers, so that it registers on the first attempt.
 //
-// Taints are also in the kubelet's configuration, so that a new node has them before any pod can be
-// scheduled on it. A kubelet reads them only when it registers; later changes go through the API.
+// Taints are set on the Node object and in the kubelet's configuration. The configuration gives a
+// new node its taints before any pod can be scheduled on it. A kubelet uses those taints only when
+// it registers, so kinstall makes later changes through the API.
 func (c *Compiler) kubelet(h inventory.Host) {
 	if !h.IsNode() {
 		return
@@ -76,7 +77,7 @@ func (c *Compiler) kubeletSettings(h inventory.Host) []byte {
 	if h.Has(inventory.RoleMaster) {
 		staticPods = layout.ManifestDirectory
 	}
-	dns, _ := NthAddress(inv.Cluster.ServiceCIDR, DNSIndex) // Compile has checked the size
+	dns, _ := NthAddress(inv.Cluster.ServiceCIDR, DNSIndex) // Compiler.check has verified that the network is large enough
 	config := c.Templates.Render(layout.KubeletConfig[1:], map[string]any{
 		"CgroupDriver":  h.Runtime.CgroupDriver,
 		"ClientCA":      c.clientCA(),
@@ -115,7 +116,8 @@ func (c *Compiler) kubeletStart(h inventory.Host) map[string]any {
 	}
 }
 
-// kubeletNeeds returns the steps that a host's kubelet waits for, other than its inputs.
+// kubeletNeeds returns the steps that must finish before a host's kubelet starts. The steps that
+// write the kubelet's own files are not included.
 func (c *Compiler) kubeletNeeds(h inventory.Host) [][]model.StepID {
 	inv := c.Inventory
 	after := [][]model.StepID{c.engine(h), model.IDOf(h.Name, c.names), model.IDOf(h.Name, c.image(h, layout.ReleasePause)), model.IDOf(h.Name, resource.Package{Name: "iptables"}), c.sysctlSteps(h)}
@@ -152,17 +154,17 @@ func (c *Compiler) hardenedKubelet(document []byte, user map[string]any) []byte 
 	return c.withFeatureGates(MergedYAML(document, hardening.KubeletSettings(cluster.Hardening, cluster.Version)), user)
 }
 
-// bootstrapConfig is the kubeconfig with which a kubelet requests its first certificate. Its
-// directory does not survive a reboot.
+// bootstrapConfig is the kubeconfig with which a kubelet requests its first certificate. It is
+// below /run, so a reboot deletes it.
 const bootstrapConfig = "/run/kinstall/bootstrap-kubelet.conf"
 
-// copiedKubeconfig is the kubeconfig of a kubelet that may have to request its first certificate. A
-// kubelet overwrites a kubeconfig whose certificate is missing. To protect kinstall's file, the
-// unit copies it to this path before each start.
+// copiedKubeconfig is the kubeconfig of a kubelet that may have to request its first certificate.
+// While the certificate is missing, a kubelet overwrites its kubeconfig. The unit therefore copies
+// kinstall's file to this path before each start, and the kubelet uses only the copy.
 const copiedKubeconfig = "/run/kinstall/kubelet.conf"
 
-// joins reports whether a kubelet requests its first certificate from the cluster. Control-plane
-// nodes can't, because no cluster exists before the first of them.
+// joins reports whether a kubelet requests its first certificate from the cluster. Kubelets on
+// control-plane nodes never do, because the first of them starts before any API server exists.
 func joins(inv *inventory.Inventory, h inventory.Host) bool {
 	return inv.Kubelet.Certificates == inventory.CertificatesRotated && !h.Has(inventory.RoleMaster)
 }
@@ -185,14 +187,14 @@ func (c *Compiler) rotated(row certificateRow, h inventory.Host, file string) re
 	return resource.RotatedCertificate{Wanted: wanted, Takes: takes, Unit: layout.KubeletUnit}
 }
 
-// firstCertificate adds the client certificate that a kubelet renews itself. The needs parameter
-// lists the kubelet's other dependencies.
+// firstCertificate adds the first client certificate of a kubelet that later renews the certificate
+// itself. The needs parameter lists the kubelet's other dependencies.
 func (c *Compiler) firstCertificate(h inventory.Host, needs [][]model.StepID) []model.StepID {
 	rotated := c.rotatedCertificate(h, c.server(h))
 	after := [][]model.StepID{model.IDOf(model.Operator, resource.Authority{Name: layout.AuthorityKubernetes}), c.parents(h.Name, layout.KubeletClientPair)}
 	if rotated.Join != nil {
 		c.Add(h.Name, resource.Joined{Certificate: rotated, File: rotated.Join.File}, model.IDOf(h.Name, resource.Unit{Name: layout.KubeletUnit}))
-		after = append(after, needs...) // a bootstrap token lasts only minutes, so create it when the kubelet can start
+		after = append(after, needs...) // a bootstrap token expires within minutes, so create it only when the kubelet is ready to start
 		for _, o := range c.requests {
 			after = append(after, model.IDOf(model.Cluster, o))
 		}

@@ -16,21 +16,21 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// BalancerKind describes one kind of load balancer: what is installed on its hosts, and the
+// BalancerKind describes one type of load balancer, such as nginx: its packages and files, and the
 // behaviour that other components rely on.
 type BalancerKind struct {
 	Kind     string
 	Packages []string
-	// disables maps a package name to a symlink of that package that kinstall disables; see
-	// resource.Package.
+	// disables maps a package name to a symlink that the package installs and kinstall disables,
+	// such as nginx's default site. See resource.Package.
 	disables map[string]string
-	Unit     string // systemd unit; all files and packages are its inputs
+	Unit     string // the systemd unit, which reloads or restarts when a file or package changes
 	Program  string // process name
 	Files    []balancerFile
 	// credentials are the PKI files that the balancer reads with its configuration.
 	credentials []string
-	// Local is true if every node runs an instance for its own use. Otherwise the inventory names
-	// the hosts.
+	// Local is true if every node runs an instance for its own use. Otherwise the load balancer
+	// runs on the hosts that the inventory lists for it.
 	Local bool
 	// Quit is the signal that makes the balancer stop listening but keep its open connections.
 	Quit string
@@ -42,16 +42,18 @@ type BalancerKind struct {
 	// webServer is true if SELinux treats the balancer as a web server, which may listen on only a
 	// few ports.
 	webServer bool
-	// idle lists the unwanted units that the balancer's packages start.
+	// idle lists the systemd units that the balancer's packages start but that kinstall does not
+	// need.
 	idle []string
-	// Asks reports whether the balancer polls each API server's readiness. A server that is
-	// shutting down reports that it is not ready and gets no new connections (see ShutdownDelay),
-	// so kinstall need not reconfigure the balancers, which may be thousands. If the balancer can't
-	// poll, kinstall marks the server as down in its configuration.
+	// Asks reports whether the balancer polls each API server's readiness. Such a balancer notices
+	// that a server is shutting down, and stops sending it new connections (see ShutdownDelay). For
+	// a balancer that does not poll, kinstall must mark the server as down in the balancer's
+	// configuration before it restarts the server.
 	Asks func(*inventory.Inventory) bool
 }
 
-// balancerFile is a file of a load balancer, rendered from the template at its path.
+// balancerFile is a configuration file of a load balancer. It is rendered from the template that
+// has the same path.
 type balancerFile struct {
 	Path string
 	// Upstream is true if the file lists the API servers and listeners. The file's template is then
@@ -64,14 +66,15 @@ type balancerFile struct {
 	test   resource.ConfigTest // validates the file before it is written
 }
 
-// BalancerKinds describes each of inventory.BalancerKinds. The last is the user's external load
-// balancer, which kinstall neither installs nor reconfigures.
+// BalancerKinds describes each type of load balancer in inventory.BalancerKinds. The last element
+// is the user's external load balancer, which kinstall neither installs nor reconfigures.
 var BalancerKinds = []BalancerKind{
 	NginxBalancer(), haproxyBalancer(), localBalancer(),
 	{Kind: inventory.BalancerExternal, Asks: func(*inventory.Inventory) bool { return true }},
 }
 
-// BalancerOf returns the kind of an inventory's load balancer, or false if it has none.
+// BalancerOf returns the description of an inventory's load balancer, or false if the inventory has
+// none.
 func BalancerOf(inv *inventory.Inventory) (BalancerKind, bool) {
 	if inv.LoadBalancer == nil {
 		return BalancerKind{}, false
@@ -136,7 +139,8 @@ type upstream struct {
 	Servers []upstreamServer
 	Listen  []upstreamListen
 	Timeout string // for idle connections, such as "1h"
-	// For health checks: the API servers' CA, the interval, and the HTTP status that means ready.
+	// These fields configure the health checks: the CA that verifies API servers, the time between
+	// checks, and the HTTP status that means ready.
 	Authority string
 	Interval  string
 	Ready     string
@@ -186,7 +190,8 @@ func (c *Compiler) loadBalancer(h inventory.Host) {
 		packages = append(packages, c.packages(h.Name, "procps")...) // the unit reloads HAProxy with /bin/kill
 	}
 	data := c.upstream(b, h)
-	// Validating a configuration requires all files that it refers to.
+	// The PKI files are written first, because the balancer can validate its configuration only if
+	// all files that it refers to exist.
 	read := c.credentials(h, b.credentials...)
 	credentials := model.InputSteps(h.Name, read)
 	var earlier []model.StepID
@@ -223,7 +228,7 @@ func (c *Compiler) upstream(b BalancerKind, h inventory.Host) upstream {
 		Timeout: duration(lb.Timeout), Authority: layout.CAFile, Interval: duration(CheckInterval(inv)), Ready: "200",
 	}
 	if !anonymousAsk(inv) {
-		data.Ready = "401" // without anonymous access, a check shows only that the server responds
+		data.Ready = "401" // without anonymous access, the API server answers every health check with 401
 	}
 	for _, m := range inv.With(inventory.RoleMaster) {
 		data.Servers = append(data.Servers, upstreamServer{Name: m.Name, Address: HostPort(m.Address, layout.APIServerPort), Weight: lb.Weights[m.Name]})
@@ -236,7 +241,7 @@ func (c *Compiler) upstream(b BalancerKind, h inventory.Host) upstream {
 	endpoint := inv.Cluster.Endpoint.Address
 	ipv6 := h.Address.Is6() && !h.Address.Is4In6() || endpoint.IsValid() && endpoint.Is6() && !endpoint.Is4In6()
 	listen := func(port int) []upstreamListen {
-		if !ipv6 { // a balancer would fail to start if it listened on IPv6 and IPv6 is disabled
+		if !ipv6 { // listen only on IPv4: IPv6 may be disabled on the host, and the balancer would then fail to start
 			return []upstreamListen{{"", port}}
 		}
 		return []upstreamListen{{"", port}, {"::", port}}
@@ -260,8 +265,9 @@ func (c *Compiler) targets(l *inventory.Listener) []upstreamServer {
 	return servers
 }
 
-// drains records, for each API server, a balancer configuration that sends it no new connections.
-// Only balancers without health checks need this, and only if there is another API server.
+// drains renders, for each API server, a variant of a load balancer's configuration that marks this
+// server as down. The rolling update uses the variant while it restarts the server. No variants are
+// needed if the balancer polls the servers' readiness, or if there is only one API server.
 func (c *Compiler) drains(b BalancerKind, host string, file resource.File, data upstream) {
 	if len(data.Servers) < 2 || b.Asks(c.Inventory) {
 		return
@@ -288,7 +294,7 @@ func (c *Compiler) server(h inventory.Host) string {
 }
 
 // anonymousAsk reports whether anonymous clients may query an API server's readiness. It parses the
-// flag as API servers do: "False" and "0" also disable it.
+// anonymous-auth flag as API servers do, so "False" and "0" also mean false.
 func anonymousAsk(inv *inventory.Inventory) bool {
 	on, err := strconv.ParseBool(inv.APIServer.Args["anonymous-auth"])
 	return on || err != nil
@@ -313,8 +319,9 @@ func CheckInterval(inv *inventory.Inventory) time.Duration {
 }
 
 // ShutdownDelay returns how long a terminating API server keeps serving while it reports that it is
-// not ready. The delay covers two failed checks by the slowest balancer, plus a margin of one
-// second. A balancer repeats a failed check after half a second.
+// not ready. A load balancer needs two failed checks to stop using the server. The first check
+// happens within CheckInterval, and the second half a second later. The rest of the delay is a
+// safety margin.
 func ShutdownDelay(inv *inventory.Inventory) time.Duration {
 	return CheckInterval(inv) + 2*time.Second
 }

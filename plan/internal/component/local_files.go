@@ -31,7 +31,7 @@ func OperatorFiles(inv *inventory.Inventory) []string {
 	for i := range inv.Hosts {
 		runtimes = append(runtimes, inv.Hosts[i].Runtime)
 	}
-	for _, rt := range slices.Compact(runtimes) { // most hosts share one
+	for _, rt := range slices.Compact(runtimes) { // most hosts share the same runtime settings
 		for _, r := range rt.Registries {
 			named(r.CAFile, r.PasswordFile)
 		}

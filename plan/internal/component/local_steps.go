@@ -72,9 +72,9 @@ func (c *Compiler) localSteps(before []byte) {
 	c.pkiCopies(after)
 }
 
-// keepsKey warns if an existing CA's key does not use the inventory's algorithm. The key is kept,
-// because a new key would be a new CA and invalidate all certificates that the old one signed. If
-// the inventory sets no algorithm, any key is accepted.
+// keepsKey warns if an existing CA's key does not use the algorithm that the inventory sets.
+// kinstall keeps the key anyway, because replacing it would invalidate all certificates that the CA
+// has signed. There is no warning if the inventory sets no algorithm.
 func (c *Compiler) keepsKey(ca string) {
 	wanted := resource.KeyAlgorithm(c.Inventory.PKI.KeyAlgorithm)
 	cert, err := resource.ParseCertificate(c.store.Certificate(ca))

@@ -11,11 +11,14 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// ProposeLock returns the desired lock file for an inventory. It keeps the existing entries that
-// the inventory still needs and adds the missing ones. digests maps a release's location to its hex
-// SHA-256 from a checksum file. A digest that the inventory pins overrides both.
+// ProposeLock returns the desired lock file for an inventory. It keeps the existing subnets and
+// digests that the inventory still needs, and adds the missing ones.
 //
-// If subnets can't be allocated, the existing ones are kept, and Compile reports the error.
+// The digests argument maps each download location to the hex SHA-256 from its checksum file. A
+// digest in the existing lock file takes precedence over that argument, and a digest in the
+// inventory takes precedence over both.
+//
+// If subnets can't be allocated, the existing subnets are kept, and Compile reports the error.
 func ProposeLock(inv *inventory.Inventory, lock inventory.Lock, digests map[string]string) inventory.Lock {
 	proposed := inventory.Lock{Subnets: map[string]netip.Prefix{}, Artifacts: map[string]string{}, Steps: PlaceSteps(inv, lock)}
 	if subnets, err := AllocateSubnets(inv, lock); err == nil {
@@ -125,7 +128,7 @@ func allocate(nodes []*inventory.Host, lock map[string]netip.Prefix, f family) (
 			if next := taken[0].subnet; candidate.Overlaps(next) {
 				candidate = following(last(candidate, next), size)
 			} else if next.Addr().Less(candidate.Addr()) {
-				taken = taken[1:] // already below the candidate
+				taken = taken[1:] // this subnet lies below the candidate, so it can't overlap a later candidate
 			} else {
 				break
 			}
@@ -144,7 +147,8 @@ func Within(inner, outer netip.Prefix) bool {
 	return inner.Bits() >= outer.Bits() && outer.Overlaps(inner)
 }
 
-// last returns the larger of two overlapping prefixes. The smaller prefix never ends after it.
+// last returns the larger of two overlapping prefixes. The larger prefix contains the smaller one,
+// so its last address is the highest address of both.
 func last(a, b netip.Prefix) netip.Prefix {
 	if a.Bits() < b.Bits() {
 		return a
@@ -167,8 +171,8 @@ func following(p netip.Prefix, size int) netip.Prefix {
 	return netip.PrefixFrom(next, size).Masked()
 }
 
-// NthAddress returns the network's address plus n, like HCL's cidrhost. ok is false if the result
-// is outside the network. It is meant for small n.
+// NthAddress returns the nth address of a network, like Terraform's cidrhost. ok is false if the
+// network is too small. The running time grows with n, so n should be small.
 func NthAddress(network netip.Prefix, n int) (address netip.Addr, ok bool) {
 	address = network.Masked().Addr()
 	for range n {

@@ -13,8 +13,9 @@ import (
 // WrittenBy is the header of generated files that are a plain list of settings.
 const WrittenBy = "# Written by kinstall.\n"
 
-// merged merges a user's settings over a document. Results are cached, because merging is the
-// slowest part of compiling a host and most hosts have the same settings.
+// merged applies a user's settings to a rendered configuration file, with the given merge function.
+// Results are cached, because merging is the slowest part of compiling a host, and most hosts have
+// the same settings.
 func (c *Compiler) merged(document []byte, user map[string]any, merge func([]byte, map[string]any) []byte) []byte {
 	key := string(document) + string(Must(json.Marshal(user))) // values decoded from HCL always encode as JSON
 	text, known := c.merges[key]
@@ -48,7 +49,8 @@ func MergedTOML(document []byte, user map[string]any) []byte {
 	return append([]byte(WrittenBy), Must(toml.Marshal(inventory.Merged(base, user)))...)
 }
 
-// Must panics on an error. It is for encoding plain data, which can't fail.
+// Must returns value, and panics if err is not nil. Use it for calls that can't fail, such as
+// encoding plain data.
 func Must[T any](value T, err error) T {
 	if err != nil {
 		panic(err)

@@ -12,7 +12,7 @@ type metricsEndpoint struct {
 	Name    string // for messages
 	Port    int
 	On      Condition
-	process string // as the kernel reports it: at most 15 characters
+	process string // the process name, which the kernel truncates to 15 characters
 }
 
 // MetricsEndpoints lists the components' metrics endpoints.
@@ -28,8 +28,8 @@ func (e metricsEndpoint) exposedOn(inv *inventory.Inventory, h inventory.Host) b
 }
 
 // EtcdMetricsURLs returns the value of etcd's listen-metrics-urls. These listeners serve only
-// metrics and health checks. They use HTTP, because with HTTPS a client would need a certificate
-// from the etcd CA. etcd would also accept that certificate on its client port.
+// metrics and health checks, over plain HTTP. With HTTPS, a metrics client would need a certificate
+// from the etcd CA, and that certificate would also let it connect to etcd's client port.
 func EtcdMetricsURLs(inv *inventory.Inventory, h inventory.Host) string {
 	urls := "http://" + HostPort(netip.MustParseAddr("127.0.0.1"), layout.EtcdMetricsPort)
 	if inv.Metrics.Expose {
@@ -38,9 +38,12 @@ func EtcdMetricsURLs(inv *inventory.Inventory, h inventory.Host) string {
 	return urls
 }
 
-// ControllerBindAddress returns where the controller manager and the scheduler listen.
-// They take only one address. The wildcard address keeps them reachable on loopback, so
-// the same health check works for old and new pods during a rolling update or a rollback.
+// ControllerBindAddress returns the address on which the controller manager and the scheduler
+// listen. It is loopback, unless metrics are exposed.
+//
+// To expose metrics, they listen on the wildcard address, because they accept only one address and
+// must stay reachable on loopback. The same health check then works for old and new pods during a
+// rolling update or a rollback.
 func ControllerBindAddress(inv *inventory.Inventory, h inventory.Host) string {
 	switch {
 	case !inv.Metrics.Expose:
@@ -51,9 +54,9 @@ func ControllerBindAddress(inv *inventory.Inventory, h inventory.Host) string {
 	return netip.IPv6Unspecified().String()
 }
 
-// KubeProxyMetricsAddress returns kube-proxy's metricsBindAddress, or "" for its default,
-// which is loopback. The endpoint has no authentication, so it does not listen on the
-// host's other addresses, which may be public.
+// KubeProxyMetricsAddress returns kube-proxy's metricsBindAddress, or "" for the default, which is
+// loopback. Exposed metrics use only the host's address from the inventory. The endpoint has no
+// authentication, and the host's other addresses may be public.
 func KubeProxyMetricsAddress(inv *inventory.Inventory, h inventory.Host) string {
 	if !inv.Metrics.Expose {
 		return ""
@@ -61,9 +64,11 @@ func KubeProxyMetricsAddress(inv *inventory.Inventory, h inventory.Host) string 
 	return HostPort(h.Address, layout.KubeProxyMetricsPort)
 }
 
-// AddMetricsPorts adds the exposed metrics ports to the ports that must be free on a host. Only the
-// component itself may already use such a port. This also applies to installed hosts: while the
-// component listens on loopback, another program can use the same port on the host's address.
+// AddMetricsPorts adds the exposed metrics ports to need, the map of ports that must be free on a
+// host. It skips a port that the installed component itself already uses.
+//
+// Installed hosts must be checked too. While a component listens only on loopback, another program
+// can use the same port on the host's address.
 func AddMetricsPorts(need map[int]string, inv *inventory.Inventory, h inventory.Host, listening map[int]string, installed bool) {
 	for _, e := range MetricsEndpoints {
 		if e.exposedOn(inv, h) && (!installed || listening[e.Port] != e.process) {

@@ -13,9 +13,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// redHatTrustStore holds the targets of the links in /etc/ssl/certs on RHEL and its derivatives.
-// Debian's links point outside that directory too, but its ca-certificates.crt is a regular file
-// with all trusted CAs, so Debian and Ubuntu need no further mounts.
+// redHatTrustStore lists the additional directories that pods must mount to read the system's CA
+// certificates on RHEL and its derivatives. There, /etc/ssl/certs has only links into these
+// directories. Debian and Ubuntu need no such mounts, because their
+// /etc/ssl/certs/ca-certificates.crt is a regular file with all trusted CAs.
 var redHatTrustStore = []mount{
 	{Name: "ca-trust", Path: "/etc/pki/ca-trust", Type: "DirectoryOrCreate"},
 	{Name: "tls-certs", Path: "/etc/pki/tls/certs", Type: "DirectoryOrCreate"},
@@ -36,7 +37,7 @@ func ControlPlaneBlocks(inv *inventory.Inventory) []ControlPlaneBlock {
 	}
 }
 
-// componentFiles returns the sources of all file blocks.
+// componentFiles returns the local source files of the control-plane components' `file` blocks.
 func componentFiles(inv *inventory.Inventory) []policyFile {
 	var all []policyFile
 	for _, b := range ControlPlaneBlocks(inv) {
@@ -52,10 +53,11 @@ func componentFiles(inv *inventory.Inventory) []policyFile {
 	return all
 }
 
-// userMounts adds the files of a pod's file blocks. It returns them, and the mounts of the file and
-// mount blocks. The mounts are sorted, so that reordering the blocks restarts nothing.
+// userMounts adds the files of a control-plane component's `file` blocks to a host. It returns
+// these files, and the pod's mounts for all `file` and `mount` blocks. The results are sorted, so
+// that reordering the blocks does not restart the pod.
 func (c *Compiler) userMounts(host string, p staticPod) (files []resource.Input, mounts []mount) {
-	secrets := PolicyFiles(c.Inventory) // another block may mark the same source as sensitive
+	secrets := PolicyFiles(c.Inventory) // a source file is sensitive if any block marks it as sensitive
 	for _, f := range p.block.Files {
 		content := c.operatorFile(f.Source)
 		sensitive := secrets[f.Source] || holdsPrivateKey(content)
@@ -80,17 +82,22 @@ func (c *Compiler) userMounts(host string, p staticPod) (files []resource.Input,
 	return files, mounts
 }
 
-// holdsPrivateKey recognizes a key in PEM or in a kubeconfig.
+// holdsPrivateKey reports whether a file contains a private key, in PEM format or embedded in a
+// kubeconfig.
 func holdsPrivateKey(content []byte) bool {
 	return bytes.Contains(content, []byte("PRIVATE KEY-----")) || bytes.Contains(content, []byte("client-key-data"))
 }
 
-// copyPath returns where a host stores the file of a file block. The path in the pod is not used,
-// so the copy replaces no file of the host, and each pod can roll back its own copy. A sensitive
-// file has another name: otherwise the plan that removes the mark would show the old content.
+// copyPath returns the path at which a host stores the file of a `file` block. The path is in
+// kinstall's own directory and is different for each pod. The file therefore replaces no other file
+// of the host, and each pod can roll back its own copy.
+//
+// A sensitive file gets a different name. Otherwise, if the user stopped marking the file as
+// sensitive, the plan's diff would reveal the old content.
 func copyPath(pod, podPath string, sensitive bool) string {
 	return fmt.Sprintf("%s/%s-%s-%.100s", layout.ComponentFilesDirectory, pod, shortDigest(fmt.Sprintf("%s %t", podPath, sensitive)), path.Base(podPath))
 }
 
-// shortDigest returns a form of a path that is valid in the name of a volume.
+// shortDigest returns 12 hex digits of a text's SHA-256. They identify a path in names that can't
+// contain slashes, such as volume names.
 func shortDigest(text string) string { return resource.SHA256([]byte(text))[:12] }

@@ -11,11 +11,11 @@ import (
 )
 
 // network adds a node's part of the pod network: the CNI configuration with the node's subnet, the
-// firewall rules, and the transport between the nodes' bridges. It adds nothing for an external
+// firewall rules, and the routes or tunnels to the other nodes. It adds nothing for an external
 // network.
 //
-// Each route and rule is a resource that takes effect immediately. At boot, a unit runs a script
-// that sets the same routes and rules. That script is idempotent.
+// The apply sets each route and rule directly. To restore them after a reboot, a systemd unit runs
+// an idempotent script that sets the same routes and rules.
 func (c *Compiler) network(h inventory.Host) {
 	if !OnBridged(c.Inventory, h) {
 		return
@@ -36,7 +36,7 @@ func (c *Compiler) network(h inventory.Host) {
 	if c.Inventory.DualStack() {
 		addressV6 = h.AddressV6.String()
 	}
-	var own []string // the host's addresses, which identify its own entries in the route table
+	var own []string // the host's addresses, with which it skips the routes to itself in the shared route table
 	if h.RunsContainers() && n.Kind == inventory.NetworkRoutes && len(c.containerHosts) > 1 {
 		own = append(own, h.Address.String())
 		if addressV6 != "" {
@@ -46,7 +46,7 @@ func (c *Compiler) network(h inventory.Host) {
 	}
 	rules := append(c.firewallRules(h), c.tunnelRules()...)
 	for _, r := range rules {
-		live = append(live, c.Add(h.Name, r, tools, model.IDOf(h.Name, resource.FirewalldZone{}))) // changing the zone makes firewalld remove these rules
+		live = append(live, c.Add(h.Name, r, tools, model.IDOf(h.Name, resource.FirewalldZone{}))) // add the rules after the zone, because changing the zone makes firewalld remove them
 	}
 	bridge := ""
 	if OnOpenVSwitch(c.Inventory, h) {
@@ -61,8 +61,9 @@ func (c *Compiler) network(h inventory.Host) {
 	inputs := []resource.Input{script, c.unitFile(h.Name, layout.NetworkUnit, nil)}
 	needs := live
 	if len(own) > 0 {
-		// The unit reads the table, but the table is not an input. The routes are already set, and
-		// adding or removing a node would otherwise start a rolling update of all hosts.
+		// The unit reads the route table, but a change to the table does not restart the unit. The
+		// apply has already set the new routes, and a restart would cause a rolling update of all
+		// hosts whenever a node is added or removed.
 		table := c.shared(h.Name, c.routesCopy, live)
 		needs = slices.Concat(live, model.IDOf(h.Name, table))
 	}
@@ -82,10 +83,10 @@ func (c *Compiler) network(h inventory.Host) {
 	}
 }
 
-// ForwardingV6 enables IPv6 forwarding. With forwarding on, the kernel drops default routes from
-// router advertisements, unless the interface is configured to accept them. The parameter is
-// therefore not set in /etc/sysctl.d. Instead, the boot script waits for the network, configures
-// the interface and then enables forwarding.
+// ForwardingV6 is the kernel parameter that enables IPv6 forwarding. With forwarding on, the kernel
+// drops the default routes that it learned from router advertisements, unless the interface is
+// configured to accept them. The parameter is therefore not set in /etc/sysctl.d. Instead, the boot
+// script waits for the network, configures the interface and then enables forwarding.
 const ForwardingV6 = "net.ipv6.conf.all.forwarding"
 
 // podNetworks returns the pod CIDRs of all IP families, IPv4 first.
@@ -115,14 +116,15 @@ func (c *Compiler) routeTable() *resource.RouteTable {
 	return resource.NewRouteTable(routes)
 }
 
-// firewallRules let pod traffic through a FORWARD chain whose policy is DROP, and masquerade
-// traffic that leaves the pod network. The bridge plugin's ipMasq would also masquerade traffic
-// between pods on different nodes, and so hide the source address.
+// firewallRules returns the iptables rules for pod traffic. They accept that traffic even if the
+// FORWARD chain's policy is DROP, and they masquerade traffic that leaves the pod network. The
+// bridge plugin's ipMasq option is not used, because it would also hide the source address between
+// pods on different nodes.
 //
-// Docker inserts its own chains before all other rules. It evaluates DOCKER-USER first and reserves
-// that chain for users (https://docs.docker.com/engine/network/packet-filtering-firewalls/).
-// Without Kubernetes, only containers reach each other directly. Other clients use published ports,
-// as usual with Docker.
+// With Docker, the rules go into the DOCKER-USER chain, which Docker evaluates before its own rules
+// (https://docs.docker.com/engine/network/packet-filtering-firewalls/). On Docker hosts without
+// Kubernetes, the rules accept only traffic between containers. Other clients must use published
+// ports, as usual with Docker.
 func (c *Compiler) firewallRules(h inventory.Host) []resource.FirewallRule {
 	chain := RuntimeOf(c.Inventory).Forward
 	var rules []resource.FirewallRule
@@ -142,8 +144,8 @@ func (c *Compiler) firewallRules(h inventory.Host) []resource.FirewallRule {
 // dockerUserChain is the iptables chain that Docker reserves for its users.
 const dockerUserChain = "DOCKER-USER"
 
-// networkComponents maps each kind of network to a function. The function adds the resources that a
-// host needs in addition to the bridge, rules and routes.
+// networkComponents maps each type of pod network to the function that adds its daemon and related
+// resources to a host. The network method adds the bridge, rules and routes.
 func networkComponents() map[string]func(*Compiler, inventory.Host) {
 	return map[string]func(*Compiler, inventory.Host){
 		inventory.NetworkFlannel:     (*Compiler).flannel,

@@ -6,7 +6,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// noProxyDropIn adds DirectDropIn to each cluster component on a host.
+// noProxyDropIn adds a systemd drop-in to each cluster component on a host. The drop-in makes the
+// component ignore the host's HTTP proxy settings.
 func (c *Compiler) noProxyDropIn(h inventory.Host) []model.StepID {
 	var added []model.StepID
 	for _, program := range []struct {

@@ -17,7 +17,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// DNSCoreDNS is the kind of cluster DNS that kinstall installs.
+// DNSCoreDNS is the value of the DNS kind in an inventory that makes kinstall install CoreDNS.
 const DNSCoreDNS = "coredns"
 
 // DNSIndex is the offset of the cluster DNS address in the Service network, by Kubernetes
@@ -126,8 +126,8 @@ func (c *Compiler) rbac() {
 	}
 }
 
-// certificateRequests are objects that let kubelets get certificates from the
-// cluster.
+// certificateRequests returns the RBAC objects that let kubelets request and renew their client
+// certificates. It returns nil if kinstall issues those certificates.
 func (c *Compiler) certificateRequests() []resource.Object {
 	if c.Inventory.Kubelet.Certificates != inventory.CertificatesRotated {
 		return nil
@@ -150,7 +150,7 @@ func (c *Compiler) Corefile() []byte {
 	forward := dns.Upstreams
 	switch {
 	case len(forward) == 0:
-		forward = []string{"/etc/resolv.conf"} // the kubelet's resolvConf, in the pod
+		forward = []string{"/etc/resolv.conf"} // inside the pod, this is the file that the kubelet's resolvConf setting names
 	case slices.Equal(forward, []string{noUpstreams}):
 		forward = nil
 	}
@@ -185,7 +185,7 @@ func (c *Compiler) dns() {
 		return
 	}
 	corefile := c.Corefile()
-	address, _ := NthAddress(inv.Cluster.ServiceCIDR, DNSIndex) // Compile has checked the size
+	address, _ := NthAddress(inv.Cluster.ServiceCIDR, DNSIndex) // Compiler.check has verified that the network is large enough
 	ready := c.served()
 	var before []model.StepID
 	for _, h := range inv.Nodes() {
@@ -200,7 +200,7 @@ func (c *Compiler) dns() {
 		case "Service":
 			o.set(address.String(), "spec", "clusterIP")
 			if inv.DualStack() {
-				second, _ := NthAddress(inv.Cluster.ServiceCIDRv6, DNSIndex) // Compile has checked the size
+				second, _ := NthAddress(inv.Cluster.ServiceCIDRv6, DNSIndex) // Compiler.check has verified that the network is large enough
 				o.set([]any{address.String(), second.String()}, "spec", "clusterIPs")
 				o.set([]any{"IPv4", "IPv6"}, "spec", "ipFamilies")
 				o.set("PreferDualStack", "spec", "ipFamilyPolicy")

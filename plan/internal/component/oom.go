@@ -5,15 +5,17 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/model"
 )
 
-// oomScores holds the oom_score_adj of the daemons that get it from a drop-in. The drop-in restarts
-// nothing, because a restart of these daemons can interrupt traffic or stop containers. etcd and
-// containerd have the setting in their units. The kubelet and kube-proxy set -999 themselves.
+// oomScores maps systemd units to their oom_score_adj, which protects the daemons from the OOM
+// killer. A drop-in sets the score. Adding the drop-in does not restart the daemon, because a
+// restart can interrupt traffic or stop containers.
 //
-// systemd ignores the setting on a machine that may not lower the score.
+// etcd and containerd are not listed, because their unit files set the score. The kubelet and
+// kube-proxy set -999 themselves. systemd ignores the setting on a machine that may not lower the
+// score.
 var oomScores = map[string]int{
 	layout.BirdUnit:       -999,
 	layout.CRIDockerdUnit: -999,
-	layout.DockerUnit:     -500, // upstream's value; Docker sets each container's score itself
+	layout.DockerUnit:     -500, // the value in Docker's own unit; Docker sets each container's score itself
 	layout.FlannelUnit:    -999,
 	layout.HaproxyUnit:    -999,
 	layout.KeepalivedUnit: -999,
@@ -22,7 +24,8 @@ var oomScores = map[string]int{
 	layout.SwitchDaemon:   -999,
 }
 
-// oomDropIn adds OOMDropIn for a unit that is listed in oomScores, and nothing for other units.
+// oomDropIn adds the drop-in that sets a unit's OOM score. It adds nothing if oomScores does not
+// list the unit.
 func (c *Compiler) oomDropIn(host, unit string) []model.StepID {
 	score, protected := oomScores[unit]
 	if !protected {

@@ -43,11 +43,12 @@ func OpenVSwitchModules(n inventory.Network) []string {
 	}
 }
 
-// openVSwitch adds a switch with a single tunnel port, regardless of the number of hosts. Flows
-// select the destination host. Packets from the tunnel go only to the pods, which prevents loops.
+// openVSwitch adds an Open vSwitch bridge to a host. The bridge has a single tunnel port for all
+// other hosts, and OpenFlow rules select the destination host of each packet. Packets that arrive
+// through the tunnel go only to the local pods, which prevents loops.
 //
-// The whole pod network is routed to the pods' bridge. Hosts and pods use ARP to find a remote
-// pod's MAC address, and ARP packets go through the tunnel like all others.
+// The host routes the whole pod network to the Linux bridge of its pods. Hosts and pods use ARP to
+// find a remote pod's MAC address. ARP packets go through the tunnel like all other packets.
 func (c *Compiler) openVSwitch(h inventory.Host) {
 	inv := c.Inventory
 	n := inv.Network
@@ -122,9 +123,9 @@ func (c *Compiler) openVSwitch(h inventory.Host) {
 	successor(resource.Route{Destination: inv.Cluster.PodCIDR.String(), Device: pods}, []model.StepID{inForce})
 }
 
-// tunnelRules stop the host's kernel from answering packets that are meant for the switch. The
-// kernel also receives the packets of an interface that is a port of a userspace datapath
-// (https://docs.openvswitch.org/en/latest/intro/install/userspace/#firewall-rules).
+// tunnelRules returns a firewall rule that drops packets on the interface that the userspace
+// datapath uses. The kernel receives those packets as well as Open vSwitch, and would otherwise
+// answer them too (https://docs.openvswitch.org/en/latest/intro/install/userspace/#firewall-rules).
 func (c *Compiler) tunnelRules() []resource.FirewallRule {
 	if !InUserspace(c.Inventory) {
 		return nil
@@ -140,15 +141,15 @@ func switchDatapath(n inventory.Network) string {
 	return "system"
 }
 
-// bridgeMAC derives the MAC address of a host's bridge from its IP address, as CNI plugins do.
-// Neighbours' ARP entries then stay valid across a reboot.
+// bridgeMAC derives the MAC address of a host's bridge from the bridge's IP address, as CNI plugins
+// do. The MAC address is then the same after a reboot, so the ARP caches of other hosts stay valid.
 func bridgeMAC(subnet netip.Prefix) string {
 	ip := bridgeAddress(subnet).Addr().As4()
 	return fmt.Sprintf("0a:58:%02x:%02x:%02x:%02x", ip[0], ip[1], ip[2], ip[3])
 }
 
-// TunnelLink returns the interface that carries tunnelled packets and its MTU, as far as they were
-// observed.
+// TunnelLink returns the name and MTU of the interface that carries a host's tunnel traffic. A
+// value that the host's facts don't include is empty or 0.
 func TunnelLink(inv *inventory.Inventory, host inventory.Host, facts fact.Host) (name string, mtu int) {
 	if InUserspace(inv) {
 		return inv.Network.Interface, facts.Links[inv.Network.Interface].MTU

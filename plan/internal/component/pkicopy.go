@@ -10,17 +10,17 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// keyLister is implemented by Authorities that can describe their keys, such as *pki.Store. Without
-// it, control-plane nodes get no copy of the pki directory, and the directory is not compared with
-// the cluster.
+// keyLister is an optional interface of Authorities that lists the keys in the pki directory.
+// *pki.Store implements it. If a store does not, control-plane nodes get no copy of the directory,
+// and its keys are not compared with the cluster's keys.
 type keyLister interface {
-	// Keys describes the directory as it is on disk, without a rotation stage that is
-	// only planned.
+	// Keys returns the keys that are currently on disk. It ignores a CA rotation stage that is
+	// planned but not yet applied.
 	Keys() keyset.Set
 }
 
-// NewPKICopy describes the pki directory. It returns nil if the cluster has no keys, or if store
-// can't list them.
+// NewPKICopy returns the resource for a control-plane node's copy of the pki directory. It returns
+// nil if the cluster has no keys, or if the store can't list its keys.
 func NewPKICopy(inv *inventory.Inventory, store Authorities) *resource.PKICopy {
 	lister, ok := store.(keyLister)
 	if !ok || len(model.ControlPlane(inv)) == 0 {
@@ -39,8 +39,8 @@ func NewPKICopy(inv *inventory.Inventory, store Authorities) *resource.PKICopy {
 	return c
 }
 
-// pkiCopies adds the copy of the pki directory to each control-plane node. It must be
-// called when all steps of the workstation have been added.
+// pkiCopies adds a step to each control-plane node that copies the pki directory to it. These steps
+// wait for all steps on the local machine, so the caller must add those first.
 func (c *Compiler) pkiCopies(lock []byte) {
 	c.pki = NewPKICopy(c.Inventory, c.store)
 	if c.pki == nil {

@@ -7,10 +7,10 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// PlaceSteps chooses the hosts for each user step that has a count. The hosts are sorted by name. A
-// step keeps the hosts that the lock file lists. It moves only if a host is drained or removed, or
-// if other hosts would spread it more evenly. If too few hosts match, the step runs on all matching
-// hosts.
+// PlaceSteps chooses the hosts for each `step` block that sets a count, and returns their sorted
+// names. A step stays on the hosts that the lock file lists. It moves only if a host is drained or
+// removed, or if other hosts would spread it more evenly. If too few hosts match, the step runs on
+// all matching hosts.
 func PlaceSteps(inv *inventory.Inventory, lock inventory.Lock) map[string][]string {
 	var placed map[string][]string
 	load := map[string]int{} // number of steps placed on each host
@@ -51,8 +51,9 @@ func (c *Compiler) hasStep(h inventory.Host, s *inventory.UserStep) bool {
 	return s.On(h) && (s.Count == 0 || slices.Contains(c.lock.Steps[s.Name], h.Name))
 }
 
-// checkPlacement rejects a spread label that no host has. If too few hosts match, it only warns,
-// because an error would prevent the user from draining a host.
+// checkPlacement reports an error if no host has the label that a `step` block's spread attribute
+// names. If too few hosts match the block, it only warns, because an error would prevent the user
+// from draining a host.
 func (c *Compiler) checkPlacement(s *inventory.UserStep) {
 	if s.Spread != "" && !slices.ContainsFunc(c.Inventory.Hosts, func(h inventory.Host) bool { return h.Labels[s.Spread] != "" }) {
 		c.fail("Nothing to spread over", "The step %q at %s is spread over the label %q, which no host has. Give its hosts that label, or remove spread.", s.Name, s.Place, s.Spread)

@@ -27,9 +27,9 @@ import (
 type policies struct {
 	flags  map[string]string
 	files  []resource.Input
-	mounts []mount        // directories with files that it reloads
-	writes []string       // directories that it writes to
-	after  []model.StepID // dependencies other than the files
+	mounts []mount        // directories with files that the API server reloads
+	writes []string       // directories that the API server writes to
+	after  []model.StepID // other steps that must finish before the API server starts
 }
 
 func (p *policies) add(flag string, f resource.File) {
@@ -103,8 +103,9 @@ func (c *Compiler) admission(h inventory.Host, p *policies) {
 	p.add("admission-control-config-file", c.private(h.Name, layout.AdmissionFile, content, false))
 }
 
-// withNodeRestriction adds the plugin to the inventory's enable-admission-plugins, which would
-// otherwise replace kinstall's list.
+// withNodeRestriction adds NodeRestriction to the enable-admission-plugins flag. If the inventory
+// sets that flag, its value replaces kinstall's default, and the plugin would otherwise be
+// disabled.
 func withNodeRestriction(args []setting) []setting {
 	for i, arg := range args {
 		if arg.Name != "enable-admission-plugins" {
@@ -221,8 +222,9 @@ type webhookConfig struct {
 	CurrentContext string `json:"current-context"`
 }
 
-// WebhookProblems validates a webhook's kubeconfig. Only this file is mounted, so it must not refer
-// to other files by path. Parser errors are not shown, because they may quote the file's secrets.
+// WebhookProblems validates a webhook's kubeconfig. The kubeconfig must not refer to other files,
+// because they are not mounted in the API server's pod. Parser errors are not shown, because they
+// may quote the file's secrets.
 func WebhookProblems(content []byte) []FileProblem {
 	var config webhookConfig
 	if line := secondDocument(content); line > 0 {

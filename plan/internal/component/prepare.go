@@ -35,10 +35,10 @@ func (c *Compiler) prepare(h inventory.Host) {
 		c.Add(h.Name, resource.Hostname{Name: h.MachineName()})
 	}
 	if inv.Preparation.Swap == "off" && (h.IsNode() || h.Has(inventory.RoleEtcd)) {
-		// The drop-in keeps swap off, whatever tries to activate it.
+		// The drop-in stops systemd from activating swap again.
 		c.Add(h.Name, resource.SwapOff{}, model.IDOf(h.Name, c.file(h.Name, resource.SwapDropIn, nil)))
 	}
-	var tools []model.StepID // packages, including those with modprobe and sysctl
+	var tools []model.StepID // the steps that install the host's packages, which provide modprobe and sysctl
 	if h.RunsContainers() {
 		tools = c.packages(h.Name, c.hostPackages(h)...)
 	}
@@ -50,7 +50,8 @@ func (c *Compiler) prepare(h inventory.Host) {
 	if len(modules) > 0 {
 		c.file(h.Name, "/etc/modules-load.d/kinstall.conf", map[string]any{"Modules": modules})
 	}
-	// Keys below net.bridge appear when br_netfilter is loaded.
+	// Kernel parameters are set after the modules are loaded, because the net.bridge parameters
+	// exist only with br_netfilter.
 	sysctls := c.sysctls(h)
 	var live []model.StepID
 	for _, s := range sysctls {
@@ -73,9 +74,11 @@ func (c *Compiler) prepare(h inventory.Host) {
 			c.directory(h.Name, d.path, d.mode)
 		}
 	}
-	// Write the copy first: if it differed from /etc/hosts, the repair timer would restore the old
-	// names. Every cluster component waits for the /etc/hosts block, and therefore also for the
-	// drop-ins that disable the host's proxies.
+	// Write the repair timer's copy of the /etc/hosts entries before /etc/hosts itself. Otherwise
+	// the timer could restore the old entries from the old copy.
+	//
+	// The /etc/hosts step also waits for the drop-ins that disable the host's proxies. Every
+	// cluster component waits for /etc/hosts, so none starts without its drop-in.
 	c.Add(h.Name, c.names, model.IDOf(h.Name, c.shared(h.Name, c.namesCopy)), c.noProxyDropIn(h))
 	c.firewalld(h)
 	c.repair(h)
@@ -127,16 +130,16 @@ func (c *Compiler) modules(h inventory.Host) []string {
 	return modules
 }
 
-// nodeMinimums raises kernel limits that a container host quickly reaches. The limits count all
-// processes of a user, including root.
+// nodeMinimums holds minimum values for the inotify limits, which a container host quickly reaches.
+// Each limit applies to all processes of a user together, even for root.
 //
-// The kubelet, containerd, its shims, systemd and a few dozen containers that watch their
-// configuration use up the default of 128 inotify instances. Further processes then fail with "too
-// many open files", and the kubelet starts no static pods, with no other explanation. kops and the
-// EKS and GKE images also set 8192.
+// The default of 128 inotify instances is used up by the kubelet, containerd, its shims, systemd
+// and a few dozen containers. Further processes then fail with "too many open files", and the
+// kubelet starts no static pods. kops and the EKS and GKE images also set 8192.
 //
-// The kernel derives its limit on watches from the memory size, up to 1048576. A smaller value
-// would lower that limit at boot on a large machine. A watch uses memory only when it exists.
+// The kernel's default limit on watches grows with the memory size, up to 1048576. kinstall uses
+// that maximum, because a smaller value would lower the limit on a large machine. A high limit is
+// harmless, because only existing watches use memory.
 var nodeMinimums = map[string]string{
 	"fs.inotify.max_user_instances": "8192",
 	"fs.inotify.max_user_watches":   "1048576",
@@ -213,8 +216,9 @@ type directory struct {
 	on   Condition
 }
 
-// directories lists the directories that components share or don't create themselves, parents
-// first. kinstall creates them before any component could create them with another mode.
+// directories lists the directories that several components share, or that a component does not
+// create itself. Parents come first. kinstall creates the directories early, so that no component
+// creates them with another mode.
 func directories() []directory {
 	return []directory{
 		{"/etc/kubernetes", 0o755, hasPKI},
@@ -275,7 +279,8 @@ func OnDocker(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.RunsContainers() && inv.Runtime.Kind == inventory.RuntimeDocker
 }
 
-// onDockerAlone matches Docker hosts without a kubelet that need registry credentials.
+// onDockerAlone selects the hosts that run Docker without a kubelet and that have registry
+// credentials.
 func onDockerAlone(inv *inventory.Inventory, h inventory.Host) bool {
 	return OnDocker(inv, h) && !h.IsNode() &&
 		slices.ContainsFunc(h.Runtime.Registries, func(r *inventory.Registry) bool { return r.PasswordFile != "" })
@@ -291,7 +296,7 @@ func OnBridged(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.RunsContainers() && inv.Network.Bridged()
 }
 
-// OnBridgedCNI selects the hosts whose pods CNI connects to kinstall's bridge.
+// OnBridgedCNI selects the hosts on which a CNI plugin attaches pods to kinstall's bridge.
 func OnBridgedCNI(inv *inventory.Inventory, h inventory.Host) bool {
 	return OnBridged(inv, h) && OnCNI(inv, h)
 }

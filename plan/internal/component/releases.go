@@ -17,31 +17,31 @@ type ChecksumFormat string
 
 // The formats of official checksum files.
 const (
-	// ChecksumBare is only the hex digest.
+	// ChecksumBare is a file that contains only the hex digest.
 	ChecksumBare ChecksumFormat = "bare"
-	// ChecksumList is lines of "HEX  FILE", as sha256sum prints them; FILE is
-	// the last part of the release's location.
+	// ChecksumList is a file with lines of the form "HEX FILE", as sha256sum prints them. FILE is
+	// the base name of the download.
 	ChecksumList ChecksumFormat = "list"
 )
 
 // Checksum is the official file that lists a release's SHA-256.
 type Checksum struct {
-	Location string // HOST/PATH; "" if there is none, and GitHub's own digest list is used
+	Location string // HOST/PATH of the file; "" if there is no such file, in which case GitHub's digest is used
 	Format   ChecksumFormat
 }
 
 // Release is one file that kinstall downloads: software or an image archive.
 type Release struct {
-	Name string // "etcd", "image/pause"
+	Name string // for example "etcd" or "image/pause"
 	// Architecture is the CPU architecture, or "" for a user's archive.
 	Architecture string
-	Version      string // without v
-	Location     string // HOST/PATH of the official download and in a mirror, or an absolute local path
+	Version      string // without the leading "v"
+	Location     string // HOST/PATH of the official download, which is also its path in a mirror; or an absolute local path
 	Checksum     Checksum
 	Members      []resource.Member // for software: the files to install
 	// Image is the reference under which an image archive is imported. Registry is true if the
-	// image has no official archive. Such an image is at Location only in a mirror; without a
-	// mirror it is pulled from its registry.
+	// image has no official archive. kinstall then reads the archive from Location in a mirror or,
+	// if there is no mirror, pulls the image from its registry.
 	Image    string
 	Registry bool
 }
@@ -170,7 +170,8 @@ func runtimeReleases(inv *inventory.Inventory, architecture string) []Release {
 			})
 	}
 	if on(OnDocker) && rt.Version != "" {
-		// https://docs.docker.com/engine/install/binaries/; no checksums are published.
+		// Docker publishes no checksums for these archives
+		// (https://docs.docker.com/engine/install/binaries/).
 		machine := map[string]string{inventory.ArchitectureAMD64: "x86_64", inventory.ArchitectureARM64: "aarch64"}[architecture]
 		releases = append(releases, Release{
 			Name: layout.ReleaseDocker, Version: rt.Version,

@@ -10,7 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// copyOf returns the file from which a host restores its /etc/hosts block.
+// copyOf returns a file with a copy of kinstall's /etc/hosts entries. The repair timer restores the
+// entries from this file if another program removes them.
 func copyOf(names resource.Block) resource.File {
 	begin, end := names.Markers()
 	return NewFile(layout.NamesFile, []byte(begin+"\n"+names.Content+end+"\n"))
@@ -25,9 +26,10 @@ func (c *Compiler) repair(h inventory.Host) {
 	c.Add(h.Name, resource.Unit{Name: layout.RepairTimer, Inputs: inputs}, model.InputSteps(h.Name, inputs), model.IDOf(h.Name, script), model.IDOf(h.Name, c.names))
 }
 
-// leaveAlone adds files that stop systemd-networkd and NetworkManager from managing the pod
-// network. These programs would interfere at their next start, and they read the files at that same
-// start. The files have no effect on a host without these programs.
+// leaveAlone adds configuration files that stop systemd-networkd and NetworkManager from managing
+// the pod network. Neither program needs a restart: each would interfere only after its next start,
+// and it reads these files at that start. The files have no effect on a host without these
+// programs.
 func (c *Compiler) leaveAlone(h inventory.Host) {
 	c.file(h.Name, "/etc/systemd/networkd.conf.d/kinstall.conf", nil)
 	names := podInterfaces(c.Inventory, h)

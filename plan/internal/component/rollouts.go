@@ -15,8 +15,8 @@ import (
 // kubeletsTitle is the component name that the kubelet groups share.
 const kubeletsTitle = "kubelets"
 
-// groupTitles holds each group's title in a plan, and the component name if several groups run the
-// same component.
+// groupTitles holds the title under which a plan shows each rolling update group. If several groups
+// run the same component, the program field names that component.
 var groupTitles = []struct{ name, title, program string }{
 	{model.GroupEtcd, "etcd's members", ""},
 	{model.GroupAPIServers, "API servers", ""},
@@ -32,8 +32,8 @@ var groupTitles = []struct{ name, title, program string }{
 	{model.GroupProxies, "kube-proxies", ""},
 }
 
-// Groups returns an inventory's rolling update groups. The first member of a group must pass its
-// health check before the other members change. These then change one at a time. For components on
+// Groups returns an inventory's rolling update groups. In each group, one instance is changed first
+// and must pass its health check. The other instances then change one at a time. For components on
 // workers, the inventory's rollout block sets how many change at a time.
 func Groups(inv *inventory.Inventory) []rollout.Group {
 	workers := len(inv.Hosts) - len(inv.With(inventory.RoleMaster))
@@ -62,8 +62,8 @@ func GroupTitle(name string) string {
 	return name
 }
 
-// ProgramTitle returns the name of the component that a group's members run. After a failure, no
-// instance of that component is changed, in any group.
+// ProgramTitle returns the name of the component that a rolling update group changes, such as
+// "kubelets". A failure stops the updates of that component in all groups.
 func ProgramTitle(name string) string {
 	for _, g := range groupTitles {
 		if g.name == name && g.program != "" {
@@ -78,7 +78,8 @@ func (c *Compiler) addService(host string, u resource.Unit, r model.Rollout, aft
 	return c.addStep(model.Step{Host: host, Resource: u, Rollout: &r}, append(after, c.oomDropIn(host, u.Name))...)
 }
 
-// unitRuns returns the first check after a unit starts: its process is running.
+// unitRuns returns a health check that a systemd unit's process is running. It is the first check
+// after the unit starts.
 func unitRuns(host, unit string) resource.Check {
 	return resource.Check{Kind: resource.CheckProcess, Host: host, Process: resource.Process{Host: host, Unit: unit}, Text: unit + " runs"}
 }
@@ -92,13 +93,13 @@ func NodeReady(host string) resource.Check {
 	return resource.Check{Kind: resource.CheckNode, Host: host, Text: "node " + host + " is Ready"}
 }
 
-// NodeReadyGate returns a gate that waits until a node is Ready.
+// NodeReadyGate returns a health check that waits until a node is Ready.
 func NodeReadyGate(host string) resource.Gate {
 	return resource.Gate{Check: NodeReady(host), Watches: []resource.Process{{Host: host, Unit: layout.KubeletUnit}}}
 }
 
-// gatesOnPeers returns a gate for every other host with a role. The gates are sorted by host name, so
-// that the order of host blocks does not affect the plan's content.
+// gatesOnPeers returns a health check for each host with the given role, except h. The checks are
+// sorted by host name, so that reordering the inventory's host blocks does not change the plan.
 func (c *Compiler) gatesOnPeers(h inventory.Host, role string, gate func(inventory.Host) resource.Gate) []resource.Gate {
 	var gates []resource.Gate
 	for _, other := range c.Inventory.With(role) {
@@ -110,7 +111,8 @@ func (c *Compiler) gatesOnPeers(h inventory.Host, role string, gate func(invento
 	return gates
 }
 
-// etcdRollout changes a member only when the other members are healthy.
+// etcdRollout returns the rolling update of an etcd member. The member changes only while the other
+// members are healthy.
 func (c *Compiler) etcdRollout(h inventory.Host) model.Rollout {
 	return model.Rollout{
 		Group: model.GroupEtcd,
@@ -131,7 +133,8 @@ func (c *Compiler) apiServerRollout(h inventory.Host) model.Rollout {
 	}
 }
 
-// controllerRollout returns the rollout of a component that reports its health at /healthz.
+// controllerRollout returns the rolling update of a controller manager or scheduler. The healthz
+// function returns the URL of the component's health endpoint on a host.
 func (c *Compiler) controllerRollout(h inventory.Host, pod string, healthz func(inventory.Host) string) model.Rollout {
 	healthy := func(on inventory.Host) resource.Check {
 		return resource.Check{Kind: resource.CheckHealthz, Host: on.Name, URL: healthz(on), Text: fmt.Sprintf("%s on %s is healthy", pod, on.Name)}
@@ -145,9 +148,10 @@ func (c *Compiler) controllerRollout(h inventory.Host, pod string, healthz func(
 	}
 }
 
-// nodeRollout returns the rollout of a node's container runtime or kubelet. With an external
-// network, a node is not Ready until the user installs a CNI plugin. In that case
-// Delta.checkExternalNetwork adds the Ready checks, based on the observed state.
+// nodeRollout returns the rolling update of a node's container runtime or kubelet. It includes
+// checks that nodes are Ready, except with an external network. There, nodes are not Ready until
+// the user installs a CNI plugin, so Delta.checkExternalNetwork decides later whether to add these
+// checks.
 func (c *Compiler) nodeRollout(h inventory.Host, masters, workers string, after ...resource.Check) model.Rollout {
 	r := model.Rollout{Group: workers, After: after}
 	if h.IsNode() && c.Inventory.Network.Bridged() {
@@ -166,8 +170,9 @@ func (c *Compiler) runtimeRollout(h inventory.Host, unit string, after ...resour
 	return c.nodeRollout(h, model.GroupControlPlaneRuntimes, model.GroupWorkerRuntimes, slices.Concat([]resource.Check{unitRuns(h.Name, unit)}, after)...)
 }
 
-// balancerRollout changes a balancer only while the API is reachable through the other balancers. A
-// node-local balancer serves only its own host, so no other balancer is checked.
+// balancerRollout returns the rolling update of a load balancer. The balancer changes only while
+// the API is reachable through the other balancers. That check is omitted for a node-local
+// balancer, because no other balancer can take over for it.
 func (c *Compiler) balancerRollout(h inventory.Host, b BalancerKind) model.Rollout {
 	r := model.Rollout{Group: model.GroupBalancers, After: []resource.Check{unitRuns(h.Name, b.Unit), throughBalancer(h.Name)}}
 	if b.Local {
@@ -186,13 +191,14 @@ func throughBalancer(host string) resource.Check {
 	return resource.Check{Kind: resource.CheckEndpoint, Host: host, Text: "/readyz through " + host}
 }
 
-// networkRollout returns the rollout of a pod network daemon. Pod connectivity is checked by the
-// gates of order.Graph.switchNetwork.
+// networkRollout returns the rolling update of a pod network daemon. It checks only that the daemon
+// runs. order.Graph.switchNetwork adds the checks that pods can reach each other.
 func networkRollout(host, unit string) *model.Rollout {
 	return &model.Rollout{Group: model.GroupNetworks, After: []resource.Check{unitRuns(host, unit)}}
 }
 
-// proxyRollout checks kube-proxy's health endpoint, unless the user has disabled it.
+// proxyRollout returns the rolling update of kube-proxy. It checks kube-proxy's health endpoint,
+// unless healthz is "" because the user has disabled that endpoint.
 func proxyRollout(host, unit, healthz string) model.Rollout {
 	r := model.Rollout{Group: model.GroupProxies, After: []resource.Check{unitRuns(host, unit)}}
 	if healthz != "" {

@@ -9,8 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// RuntimeKind describes how one container runtime differs from the others, apart from its inventory
-// attributes.
+// RuntimeKind describes one type of container runtime: how it is installed, and its units and
+// paths. The user's settings for the runtime are in the inventory.
 type RuntimeKind struct {
 	Kind string
 	// Add adds the runtime to a host, and returns the step after which it is ready.
@@ -23,7 +23,7 @@ type RuntimeKind struct {
 	Forward string
 }
 
-// RuntimeKinds describes each of inventory.RuntimeKinds.
+// RuntimeKinds describes each type of container runtime in inventory.RuntimeKinds.
 func RuntimeKinds() []RuntimeKind {
 	return []RuntimeKind{
 		{
@@ -91,7 +91,8 @@ func (c *Compiler) containerdInputs(h inventory.Host) []resource.Input {
 		c.artifact(h, layout.ReleaseContainerd),
 		c.artifact(h, layout.ReleaseRunc),
 		c.content(h.Name, layout.ContainerdConfig, c.merged(config, rt.Settings, MergedTOML)),
-		// Without a kubelet, containers would inherit containerd's OOM score.
+		// The template needs to know whether the host is a node. Without a kubelet to set their OOM
+		// scores, containers would inherit containerd's score.
 		c.unitFile(h.Name, layout.ContainerdUnit, map[string]any{"Node": h.IsNode()}),
 	}
 	inputs = append(inputs, c.proxy(h, layout.ContainerdUnit)...)
@@ -107,7 +108,7 @@ func (c *Compiler) containerdInputs(h inventory.Host) []resource.Input {
 // every pull. See https://github.com/containerd/containerd/blob/main/docs/hosts.md
 func (c *Compiler) containerdRegistry(h inventory.Host, r *inventory.Registry) {
 	if len(r.Mirrors) == 0 && r.CAFile == "" {
-		return // only credentials, which the kubelet handles
+		return // the registry has only credentials, and the kubelet passes those to containerd
 	}
 	dir := "/etc/containerd/certs.d/" + r.Name
 	caFile := ""
@@ -163,8 +164,8 @@ func (c *Compiler) registryCredentials(h inventory.Host, path string) {
 	c.place(h.Name, f)
 }
 
-// engine returns the step after which a host can run containers. On a Docker node that is
-// cri-dockerd's step, because the kubelet reaches Docker through it.
+// engine returns the step after which a host can run containers. On a Kubernetes node with Docker,
+// that step starts cri-dockerd, because the kubelet reaches Docker through cri-dockerd.
 func (c *Compiler) engine(h inventory.Host) []model.StepID {
 	runtime := RuntimeOf(c.Inventory)
 	if h.IsNode() {

@@ -43,15 +43,15 @@ func schedulerConfigProblems(content []byte, sensitive bool) []FileProblem {
 	return nil
 }
 
-// schedulerConfig returns a validated configuration with the values of --kubeconfig and --profiling,
-// because a scheduler with a configuration file ignores those flags. The file's own enableProfiling
-// takes precedence.
+// schedulerConfig adds the values of the flags --kubeconfig and --profiling to the user's scheduler
+// configuration, because a scheduler with a configuration file ignores those flags. If the file
+// already sets enableProfiling, that value is kept. The file must have been validated.
 func schedulerConfig(content []byte, args []setting) []byte {
 	var config map[string]any
 	readStrict(content, &config)
 	added := map[string]any{"clientConnection": map[string]any{"kubeconfig": layout.SchedulerConfig}}
 	if i := slices.IndexFunc(args, func(s setting) bool { return s.Name == "profiling" }); i >= 0 && config["enableProfiling"] == nil {
-		if enabled, err := strconv.ParseBool(args[i].Value); err == nil { // the scheduler rejects other values
+		if enabled, err := strconv.ParseBool(args[i].Value); err == nil { // an invalid value is skipped, because the scheduler rejects the flag itself
 			added["enableProfiling"] = enabled
 		}
 	}

@@ -97,8 +97,8 @@ func (o outline) line(path string) int {
 	return at.Line
 }
 
-// child returns the node for one path element, or nil. A mapping value gets the line of its key,
-// because the value may begin on a later line.
+// child returns the child of a YAML node with the given key or list index, or nil. For a key, the
+// result has the key's line number, because the value may begin on a later line.
 func child(node *yamlnode.Node, step string) *yamlnode.Node {
 	if node.Kind == yamlnode.AliasNode {
 		node = node.Alias
@@ -157,8 +157,8 @@ func decodeStrict(text []byte, into any, line func(path string) int) []FileProbl
 	unknown, err := kjson.UnmarshalStrict(text, into)
 	if err != nil {
 		message, number := strings.TrimPrefix(err.Error(), "json: "), 0
-		// The path in this error has no list indices, so inside a list it could point to the wrong
-		// element.
+		// The error's field path has no list indices. Look up its line only if the document has no
+		// list of objects, because the lookup could otherwise find the wrong element.
 		if m := fieldForm.FindStringSubmatch(message); m != nil && !bytes.Contains(text, []byte("[{")) {
 			number = line(m[1])
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// stepGroup returns the rolling update group of a user step's units.
+// stepGroup returns the name of the rolling update group for the unit of a `step` block.
 func stepGroup(s *inventory.UserStep) string { return "step " + s.Name }
 
 // userSteps adds the resources of the inventory's `step` blocks.
@@ -35,7 +35,7 @@ func (c *Compiler) userSteps() {
 			}
 		}
 	}
-	previous := map[string][]model.StepID{} // for each host, the steps of the previous user step
+	previous := map[string][]model.StepID{} // for each host, the steps of the previous `step` block
 	for _, s := range StepsInOrder(c.Inventory) {
 		c.user = s
 		c.userCertificate(s)
@@ -54,8 +54,9 @@ func (c *Compiler) userSteps() {
 	c.user = nil
 }
 
-// StepsInOrder returns the user steps in execution order: those with `before`, those without a
-// phase, then those with `after`. Ties keep the inventory's order.
+// StepsInOrder returns the `step` blocks in execution order: first the blocks with a `before`
+// attribute, then the blocks with neither `before` nor `after`, then the blocks with `after`.
+// Blocks that name the same phase keep their order in the inventory.
 func StepsInOrder(inv *inventory.Inventory) []*inventory.UserStep {
 	phases := inventory.Phases()
 	rank := func(s *inventory.UserStep) int {
@@ -75,8 +76,9 @@ func (c *Compiler) addedSince(begin int) []model.StepID {
 	return ids
 }
 
-// once adds a resource unless kinstall or an earlier user step has added it. An existing step keeps
-// its dependencies.
+// once adds a step for a resource, unless kinstall or an earlier `step` block has already added
+// that resource. In that case the existing step's dependencies stay unchanged. It returns the
+// step's ID.
 func (c *Compiler) once(host string, r resource.Resource, after []model.StepID) model.StepID {
 	if c.resource(host, r.ID()) == nil {
 		c.Add(host, r, after)
@@ -84,8 +86,8 @@ func (c *Compiler) once(host string, r resource.Resource, after []model.StepID) 
 	return model.NewStepID(host, r.ID())
 }
 
-// userCertificate rejects a step's certificate if no CA can sign it, or if it could be used to
-// impersonate the API server.
+// userCertificate validates the certificate that a `step` block requests. It reports an error if no
+// CA can sign the certificate, or if the certificate could be used to impersonate the API server.
 func (c *Compiler) userCertificate(s *inventory.UserStep) {
 	if s.Certificate != "" && !c.Inventory.Kubernetes() {
 		c.fail("Certificate without a cluster", "The step %q at %s has a certificate, but the inventory has no Kubernetes cluster whose CA could sign it.", s.Name, s.Place)
@@ -123,11 +125,11 @@ func (c *Compiler) userStep(s *inventory.UserStep, h inventory.Host, files map[s
 	}
 	before := slices.Clone(previous)
 	var inputs []resource.Input
-	for _, name := range s.Packages { // the packages are inputs of the unit, because systemd loads a package's units before the step's files exist
+	for _, name := range s.Packages { // The packages are inputs of the unit. Installing a package can start the unit before the block's files exist.
 		inputs = append(inputs, resource.Package{Name: name})
 		before = append(before, c.once(host, resource.Package{Name: name}, previous))
 	}
-	for _, wanted := range settings(s.Sysctls) { // already added with the host's other parameters, see sysctls
+	for _, wanted := range settings(s.Sysctls) { // Compiler.prepare has already added these parameters, so only wait for them
 		set := c.resource(host, resource.Sysctl{Key: wanted.Name}.ID()).(resource.Sysctl)
 		if set.Value != wanted.Value {
 			twice(wanted.Name)
@@ -153,7 +155,7 @@ func (c *Compiler) userStep(s *inventory.UserStep, h inventory.Host, files map[s
 		}
 		f := NewFile(path, c.operatorFile(s.Files[path]))
 		f.Mode, f.Sensitive, f.Packages = s.Mode, s.Mode&0o004 == 0, s.Packages
-		c.place(host, f, before) // replaces the package's version of the file
+		c.place(host, f, before) // written after the packages are installed, so it replaces a package's version of the file
 		inputs = append(inputs, f)
 	}
 	if s.Secret != "" && free(s.Secret) {
@@ -198,5 +200,5 @@ func systemUser(name string) resource.Command {
 	}
 }
 
-// secretOf returns the name of the secret that a step's hosts share.
+// secretOf returns the name of the secret that all hosts of a `step` block share.
 func secretOf(s *inventory.UserStep) string { return resource.SharedPrefix + s.Name }

@@ -15,12 +15,13 @@ func OnVirtualAddress(inv *inventory.Inventory, h inventory.Host) bool {
 	return inv.VirtualAddress().IsValid() && inv.Balances(h.Name)
 }
 
-// virtualAddress adds keepalived, which moves the virtual IP to another load balancer host when its
-// holder fails.
+// virtualAddress adds keepalived, which moves the virtual IP to another load balancer host when the
+// host that has it fails.
 //
-// VRRP advertisements are sent by unicast to the other hosts, and accepted only from them. The
-// password, which only VRRP version 2 has, separates two clusters that accidentally have the same
-// router ID. It does not protect against eavesdropping. IPv6 requires version 3.
+// keepalived sends its VRRP advertisements by unicast to the other load balancer hosts, and accepts
+// advertisements only from them. With IPv4 it uses VRRP version 2 and a password. The password
+// separates two clusters that accidentally have the same router ID, but it does not protect against
+// eavesdropping. IPv6 requires version 3, which has no password.
 func (c *Compiler) virtualAddress(h inventory.Host, b BalancerKind) {
 	if !OnVirtualAddress(c.Inventory, h) {
 		return
@@ -60,14 +61,15 @@ func (c *Compiler) virtualAddress(h inventory.Host, b BalancerKind) {
 		inputs, reload = append(inputs, password), append(reload, password.ID())
 	}
 	config := NewFile(layout.KeepalivedConfig, c.Templates.Render(layout.KeepalivedConfig[1:], data))
-	config.Test, config.Packages = resource.KeepalivedTest, []string{"keepalived"} // RHEL's package ships a sample file
+	config.Test, config.Packages = resource.KeepalivedTest, []string{"keepalived"} // RHEL's package installs a sample file at this path
 	c.place(h.Name, config, before...)
 	inputs, reload = append(inputs, config), append(reload, config.ID())
 	c.addService(h.Name, resource.Unit{Name: layout.KeepalivedUnit, Inputs: inputs, ReloadOn: reload, Allowed: resource.Allowed{Booleans: []string{"keepalived_connect_any"}}},
 		c.virtualAddressRollout(h), model.InputSteps(h.Name, inputs), model.IDOf(h.Name, resource.Unit{Name: b.Unit}))
 }
 
-// balancers returns the load balancer's hosts, in the order of its block.
+// balancers returns the load balancer's hosts, in the order in which the load_balancer block lists
+// them.
 func (c *Compiler) balancers() []inventory.Host {
 	var hosts []inventory.Host
 	if c.Inventory.LoadBalancer == nil {
@@ -81,14 +83,16 @@ func (c *Compiler) balancers() []inventory.Host {
 	return hosts
 }
 
-// priority returns a host's VRRP priority. Hosts that are listed earlier get a higher one, so the
-// list decides who holds the address first and who takes over.
+// priority returns a host's VRRP priority. Hosts that the load_balancer block lists earlier get a
+// higher priority. That list therefore decides which host gets the virtual IP first, and which host
+// takes over.
 func priority(lb *inventory.LoadBalancer, host string) int {
 	const highest, step = 250, 10
 	return highest - step*slices.Index(lb.Hosts, host)
 }
 
-// virtualAddressRollout changes a host only while another host could take over the virtual IP.
+// virtualAddressRollout returns the rolling update of keepalived. A host's keepalived changes only
+// while another host could take over the virtual IP.
 func (c *Compiler) virtualAddressRollout(h inventory.Host) model.Rollout {
 	vip := c.Inventory.VirtualAddress()
 	return model.Rollout{
