@@ -1,9 +1,9 @@
-// Package history keeps a log of which apply changed which inventory setting, and finds the
+// Package history logs which apply changed which inventory setting. It uses the log to find the
 // changes that an outdated inventory would undo.
 //
-// The log is stored on hosts. Nothing is written to the inventory's directory, so an inventory
-// is recognized as outdated by its content alone: it sets something back to a value that an
-// apply had replaced.
+// The log is stored on hosts, and nothing is written to the inventory's directory. An outdated
+// inventory is therefore recognized only by its content: one of its settings has a value that an
+// earlier apply replaced.
 package history
 
 import (
@@ -20,9 +20,11 @@ import (
 const (
 	version    = 1
 	maxApplies = 100
-	// maxFileSize is half of the largest file whose content the probe returns.
+	// maxFileSize limits the compressed log. It is half the size of the largest file that kinstall
+	// reads from a host.
 	maxFileSize = 256 << 10
-	// maxJSONSize bounds decompression, because hosts are not trusted.
+	// maxJSONSize limits the decompressed log, because a compromised host could return a file that
+	// expands without bounds.
 	maxJSONSize = 16 << 20
 )
 
@@ -30,10 +32,12 @@ const (
 type Log struct {
 	Version int    `json:"version"`
 	Cluster string `json:"cluster"`
-	// Serial grows with each write. It identifies the newest copy without relying on clocks.
+	// Serial increases with each write. If hosts have different copies of the log, the highest
+	// Serial identifies the newest copy without relying on clocks.
 	Serial  int     `json:"serial"`
 	Applies []Apply `json:"applies"` // the oldest first
-	// Settings are the current fingerprints, see inventory.Fingerprints.
+	// Settings maps each inventory setting to the fingerprint of its current value. See
+	// inventory.Fingerprints.
 	Settings map[string]string `json:"settings"`
 }
 
@@ -41,7 +45,7 @@ type Log struct {
 type Apply struct {
 	By        string    `json:"by"`
 	Time      time.Time `json:"time"`
-	Inventory string    `json:"inventory"` // its path on the machine that ran the apply
+	Inventory string    `json:"inventory"` // the inventory's path on the machine that ran the apply
 	// Partial is set if the apply failed, was interrupted or left hosts out.
 	Partial bool `json:"partial,omitempty"`
 	// Outdated is set if the apply's inventory undid earlier changes.
@@ -81,12 +85,13 @@ func (l Log) Undone(settings map[string]string) []Undo {
 	return undone
 }
 
-// firstMissed returns the index of the oldest apply that the inventory's author has evidently not
-// seen. It returns len(l.Applies) if there is no such apply.
+// firstMissed returns the index of the oldest apply that an inventory has missed, or len(l.Applies)
+// if there is none. An inventory has missed an apply if it still has a value that the apply
+// replaced.
 //
-// If the inventory has a value that an apply introduced, the inventory was derived from that
-// apply's inventory. The author has then seen all earlier applies too, so any revert of their
-// changes is deliberate.
+// There is one exception. If the inventory has a value that a later apply introduced, it must be
+// derived from that later apply's inventory. Its author has then seen all earlier applies, so
+// reverting their changes is deliberate.
 func (l Log) firstMissed(settings map[string]string) int {
 	missed := len(l.Applies)
 	seen := map[[2]string]bool{}
@@ -108,8 +113,8 @@ func (l Log) firstMissed(settings map[string]string) int {
 	return missed
 }
 
-// compare returns the settings that differ, sorted. A block that is added or removed is one
-// change: the settings inside it are left out.
+// compare returns the settings that differ, sorted by name. An added or removed inventory block
+// counts as one change, so the settings inside it are not listed.
 func compare(before, after map[string]string) []Change {
 	differing := map[string]bool{}
 	for _, settings := range []map[string]string{before, after} {
@@ -138,8 +143,9 @@ func Inside(setting string, matches func(block string) bool) bool {
 	return false
 }
 
-// Append returns the log with one more apply. If the pending function returns true for a setting,
-// that setting and the settings nested in it keep their recorded values.
+// Append returns a copy of the log with one more apply and with that apply's settings. If the
+// pending function returns true for a setting, its new value has not taken effect yet. Such a
+// setting, and the settings nested in it, keep their previous values in the log.
 func (l Log) Append(apply Apply, settings map[string]string, pending func(setting string) bool) Log {
 	next := Log{Version: version, Cluster: l.Cluster, Serial: l.Serial + 1, Settings: map[string]string{}}
 	if l.Settings == nil {
@@ -195,7 +201,7 @@ func Parse(file []byte) (Log, error) {
 		return Log{}, fmt.Errorf("it has version %d, and this kinstall reads version %d", l.Version, version)
 	}
 	for _, apply := range l.Applies {
-		if _, err := apply.Time.MarshalJSON(); err != nil { // Go parses some times that it refuses to write
+		if _, err := apply.Time.MarshalJSON(); err != nil { // Go can parse some times that it can't encode, and those would make Format panic
 			return Log{}, err
 		}
 	}

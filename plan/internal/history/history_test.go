@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// settings parses "a=1 b=2".
+// settings parses a text such as "a=1 b=2" into a map.
 func settings(text string) map[string]string {
 	all := map[string]string{}
 	for word := range strings.FieldsSeq(text) {
@@ -27,7 +27,7 @@ func TestUndoneChanges(t *testing.T) {
 	for name, test := range map[string]struct {
 		applied   []string
 		inventory string
-		want      []string // "SETTING by INDEX"
+		want      []string // the undone changes, each as "SETTING by N", where N is an index into applied
 	}{
 		"no history":                            {nil, "v=1", nil},
 		"the same inventory":                    {[]string{"v=1", "v=2"}, "v=2", nil},

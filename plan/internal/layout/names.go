@@ -37,7 +37,7 @@ const APIServerCertificate = "/etc/kubernetes/pki/apiserver.crt"
 // ManifestDirectory is where the kubelet finds its static pods.
 const ManifestDirectory = "/etc/kubernetes/manifests"
 
-// EtcdMetricsPort serves metrics and health checks; see EtcdMetricsURLs.
+// EtcdMetricsPort is the port of etcd's metrics and health checks. See component.EtcdMetricsURLs.
 const EtcdMetricsPort = 2381
 
 // KubeProxyMetricsPort is the default port of kube-proxy's metrics.
@@ -46,7 +46,7 @@ const KubeProxyMetricsPort = 10249
 // PingPackage provides ping, which the connectivity checks between hosts use.
 const PingPackage = "iputils-ping"
 
-// The names of releases.
+// The names of the software and images that kinstall downloads (see component.Release).
 const (
 	ReleaseKubelet           = "kubelet"
 	ReleaseKubeProxy         = "kube-proxy"
@@ -66,5 +66,5 @@ const (
 	ReleaseKubeRouter        = "image/kube-router"
 )
 
-// EtcdGateID is the ID of the gate that checks the whole etcd cluster.
+// EtcdGateID is the ID of the health check of the whole etcd cluster.
 const EtcdGateID resource.ID = "gate:etcd"

@@ -9,8 +9,9 @@ import (
 
 // Encryption at rest.
 const (
-	// EncryptionDirectory is mounted as a whole because API servers reload the file. A mount of the
-	// file alone would keep showing the old content.
+	// EncryptionDirectory holds the API server's encryption configuration. The pod mounts the whole
+	// directory, so that the API server sees and reloads a replaced file. A mount of only the file
+	// would keep showing the old content.
 	EncryptionDirectory = "/etc/kubernetes/encryption"
 	EncryptionFile      = EncryptionDirectory + "/config.yaml"
 	EncryptionFlag      = "encryption-provider-config"
@@ -32,8 +33,8 @@ const (
 
 	CAFile           = PKIDir + "/ca.crt"
 	CAKeyFile        = PKIDir + "/ca.key"
-	ClientCAFile     = PKIDir + "/client-ca.crt"  // only with an intermediate CA, see clientCA
-	SigningCAFile    = PKIDir + "/signing-ca.crt" // only during a CA rotation, see signingCA
+	ClientCAFile     = PKIDir + "/client-ca.crt"  // verifies API clients; exists only if the Kubernetes CA is an intermediate CA
+	SigningCAFile    = PKIDir + "/signing-ca.crt" // the CA certificate that signs CSRs; exists only during a CA rotation
 	FrontProxyCAFile = PKIDir + "/front-proxy-ca.crt"
 	SaKeyFile        = PKIDir + "/sa.key"
 	SaPublicFile     = PKIDir + "/sa.pub"
@@ -59,8 +60,9 @@ const (
 	KubeletServingPair = "/var/lib/kubelet/pki/kubelet-server-current.pem"
 )
 
-// KeyFile returns the path of a certificate's private key: NAME.key for NAME.crt, and otherwise the
-// certificate file itself.
+// KeyFile returns the path of a certificate's private key, which is NAME.key for NAME.crt. A
+// certificate file with any other suffix contains its own key, so KeyFile returns that path
+// unchanged.
 func KeyFile(certificate string) string {
 	if name, beside := strings.CutSuffix(certificate, ".crt"); beside {
 		return name + ".key"
@@ -76,7 +78,8 @@ const (
 	// DirectDropIn disables host-wide proxy settings for cluster components, which connect to each
 	// other directly by IP address.
 	DirectDropIn = "kinstall-direct.conf"
-	// ProxyDropIn sorts last, so the inventory's proxy overrides host-wide settings.
+	// ProxyDropIn sets the inventory's HTTP proxy. Its name sorts last, so it overrides host-wide
+	// proxy settings.
 	ProxyDropIn = "zz-kinstall-proxy.conf"
 	// OOMDropIn protects a daemon from the kernel's OOM killer.
 	OOMDropIn = "kinstall-oom.conf"
@@ -91,14 +94,15 @@ const (
 	CRIDockerdSocket     = "/run/cri-dockerd.sock"
 )
 
-// EtcdGuardDropIn keeps etcd from starting without its data. It is not an input of the
-// unit, so adding it restarts nothing.
+// EtcdGuardDropIn is the systemd drop-in that keeps etcd from starting without its data. Adding it
+// does not restart etcd.
 const EtcdGuardDropIn = "kinstall-guard.conf"
 
 // The files of the guard that stops etcd from starting without its data.
 const (
 	EtcdGuardScript = "/usr/local/lib/kinstall/etcd-guard.sh"
-	// EtcdPermit allows a start without data. A successful start or a reboot removes it.
+	// EtcdPermit is a marker file that allows etcd to start without data. A successful start or a
+	// reboot removes the file.
 	EtcdPermit = "/run/kinstall-etcd-bootstrap"
 )
 
@@ -119,7 +123,7 @@ const (
 	// both IPv4 and IPv6.
 	FlannelOverhead = 50
 	// FlannelAddressV6 is the node annotation that tells flannel the node's public IPv6 address.
-	// The pod's environment provides only the node's first address.
+	// flannel needs it because its pod's environment provides only the node's first address.
 	FlannelAddressV6 = "flannel.alpha.coreos.com/node-public-ipv6"
 
 	FlannelDaemonSet resource.ID = "object:apps/v1/DaemonSet/kube-system/flannel"
@@ -168,8 +172,9 @@ const (
 // ComponentFilesDirectory holds the files of the control-plane components' file blocks.
 const ComponentFilesDirectory = "/etc/kubernetes/files"
 
-// NginxSite is the symlink that enables the default site of Debian's package, and NginxSiteFile is
-// its target. The site listens on port 80 of IPv4 and IPv6. If it can't, nginx does not start.
+// NginxSite is the symlink that enables the default site of Debian's nginx package, and
+// NginxSiteFile is its target. The site listens on port 80 with IPv4 and IPv6. nginx does not start
+// if it can't open both.
 const (
 	NginxSite     = "/etc/nginx/sites-enabled/default"
 	NginxSiteFile = "/etc/nginx/sites-available/default"
@@ -178,8 +183,8 @@ const (
 const (
 	// SysctlFile sets kernel parameters at boot.
 	SysctlFile = "/etc/sysctl.d/99-kinstall.conf"
-	// SysctlMinimumFile raises limits at boot. It is read before other files, so that a file with a
-	// higher limit overrides it.
+	// SysctlMinimumFile raises kernel limits at boot. Its name sorts early, so that a user's file
+	// with a higher limit overrides it.
 	SysctlMinimumFile = "/etc/sysctl.d/05-kinstall.conf"
 )
 

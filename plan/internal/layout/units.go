@@ -75,7 +75,8 @@ const (
 	TunnelPort = "tunnel0"
 	PodPort    = "pods0"
 	PodCable   = "ovs0"
-	// UnderlaySwitch holds the interface and address that tunnels use with the userspace datapath.
+	// UnderlaySwitch is the Open vSwitch bridge for the userspace datapath. It has the physical
+	// interface and the IP address that the tunnels use.
 	UnderlaySwitch = "br-underlay"
 
 	// PodBridge is the Linux bridge that the CNI plugin attaches pods to.
@@ -105,15 +106,17 @@ func PodID(pod string) resource.ID { return resource.StaticPod{Path: ManifestPat
 
 // keepalived, which holds the virtual IP.
 const (
-	// KeepalivedUnit moves the virtual IP between the load balancer's hosts.
+	// KeepalivedUnit is the unit of keepalived, which moves the virtual IP between the load
+	// balancer's hosts.
 	KeepalivedUnit = "keepalived.service"
 
 	KeepalivedConfig = "/etc/keepalived/keepalived.conf"
 	// KeepalivedAuth holds the password line of the configuration. Only root may read it.
 	KeepalivedAuth   = "/etc/keepalived/kinstall-password.conf"
 	KeepalivedScript = "/usr/local/lib/kinstall/keepalived.sh"
-	// KeepalivedInterface is generated on the host each time keepalived starts, so that it survives
-	// a renamed interface.
+	// KeepalivedInterface is the file that names keepalived's network interface. The host
+	// regenerates it each time keepalived starts, so keepalived still works after the interface is
+	// renamed.
 	KeepalivedInterface = RunDirectory + "/keepalived-interface.conf"
 	RunDirectory        = "/run/kinstall"
 )

@@ -5,10 +5,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// RevertsItself reports whether an item may break kinstall's connection to its host. This applies
-// to changing or removing routes, firewall rules, kernel parameters, the hostname, and the pod
-// network's daemons and interfaces. The host rolls such an item back automatically unless kinstall
-// reaches the host again over a new connection.
+// RevertsItself reports whether a change needs an automatic rollback, because it may break
+// kinstall's connection to the host. This applies to changing or removing routes, firewall rules,
+// kernel parameters, the hostname, and the pod network's daemons and interfaces. The host rolls
+// such a change back unless kinstall reaches the host again over a new connection.
 //
 // Workloads that Kubernetes runs on a host, such as flannel's DaemonSet, are not included. They get
 // a health check instead.

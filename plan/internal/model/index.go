@@ -19,12 +19,12 @@ type Index struct {
 	Addresses []AddressRow
 
 	HostNames    []string           // hosts that have steps, in inventory order
-	ByHost       map[string][]*Step // by host
+	ByHost       map[string][]*Step // each host's steps, by host name
 	Positions    map[string]int     // position in the inventory, by host name
 	HasEtcd      bool               // some host has the etcd role
 	Containers   []*inventory.Host  // hosts that run containers, sorted by name
 	ControlPlane []*inventory.Host
-	Subnets      map[string]AddressRow // by pod subnet
+	Subnets      map[string]AddressRow // each host's addresses, by the host's pod subnet
 
 	mu      sync.Mutex
 	outside map[netip.Prefix][]*inventory.Host // cache of OutsideOf
@@ -90,9 +90,9 @@ func (p *Index) AddressRow(host string) (AddressRow, bool) {
 	return p.Addresses[i], true
 }
 
-// OutsideOf returns the container hosts whose address is outside a network. It compares the address
-// that has the network's IP family. The result is cached, because hosts on one link pass the same
-// network.
+// OutsideOf returns the hosts that run containers and whose address is outside a network. For a
+// dual-stack host, it uses the address of the network's IP family. The result is cached, because
+// the check of each host on one link calls OutsideOf with the same network.
 func (p *Index) OutsideOf(network netip.Prefix) []*inventory.Host {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -116,7 +116,8 @@ func AddressLike(h *inventory.Host, other netip.Addr) netip.Addr {
 	return h.AddressV6
 }
 
-// ClusterState merges the cluster-wide records from the state files of all hosts.
+// ClusterState returns the recorded state of the resources that the control-plane nodes keep track
+// of, such as Kubernetes objects. It merges the state files of all hosts.
 func (p *Index) ClusterState(observed Observed) fact.State {
 	shared := fact.State{Resources: map[string]*fact.Record{}}
 	for _, host := range p.Hosts() {
@@ -129,9 +130,10 @@ func (p *Index) ClusterState(observed Observed) fact.State {
 	return shared
 }
 
-// DrainsForUpgrade reports whether a node is drained before its kubelet changes, as Kubernetes requires
-// for a minor upgrade. The only node of a cluster is not drained, because its pods can't move. A
-// NotReady node is not drained, because nothing there would terminate the pods.
+// DrainsForUpgrade reports whether a node is drained before its kubelet is upgraded. Kubernetes
+// requires a drain for a minor upgrade. The only node of a cluster is not drained, because its pods
+// can't move. A NotReady node is not drained, because its kubelet would not terminate the evicted
+// pods.
 func (p *Index) DrainsForUpgrade(o Observed, host string) bool {
 	version := KubeletVersion(o, host)
 	node, err := o.Cluster.Node(host)

@@ -27,18 +27,20 @@ type Departure struct {
 	Name string
 	fact.HostRecord
 	Forgotten bool // permanently lost, so kinstall does not contact it
-	// Block is set for a host that is reset while the user's inventory still lists it.
+	// Block is the host's block in the inventory. It is set only if the host is reset while the
+	// inventory still lists it.
 	Block   *inventory.Host
 	Unknown bool // no control-plane node has a record of the host
 }
 
-// IsLeaving reports whether a host is one of those being removed.
+// IsLeaving reports whether a host is in the list of hosts that are being removed.
 func IsLeaving(leaving []Departure, host string) bool {
 	return slices.ContainsFunc(leaving, func(l Departure) bool { return l.Name == host })
 }
 
-// Item is a step with its change. Callers may assign to the fields of both. They must not modify
-// the content of a slice or pointer field, because the plan shares it.
+// Item is a step together with its planned change. Callers may assign new values to the fields of
+// Step and Change. They must not modify the data that a slice or pointer field refers to, because
+// the compiled plan shares that data.
 type Item struct {
 	Step   *Step
 	Change *resource.Change
@@ -51,8 +53,9 @@ type Problem struct {
 	Hint    string `json:"hint,omitempty"`
 }
 
-// Orphans returns a deletion for each resource in a state file that the given function selects.
-// Services are listed first. The ordering rules add the dependencies later.
+// Orphans returns a deletion for each resource in a host's state file for which the function gone
+// returns true. Services are listed first. The deletions have no dependencies yet, because package
+// order adds them later.
 func Orphans(host string, state fact.State, gone func(resource.ID) bool) []Item {
 	var ids []string
 	for id := range state.Resources {
@@ -86,13 +89,14 @@ func MemberChange(changes []membership.Change, action membership.Action, host st
 	return nil
 }
 
-// RemovesLate reports whether the etcd member to be removed is healthy. Such a member keeps running
-// until no client needs it.
+// RemovesLate reports whether the removal of an etcd member waits until no client uses the member.
+// That is the case for a healthy member.
 func RemovesLate(changes []membership.Change, r resource.EtcdRemoval) bool {
 	return slices.ContainsFunc(changes, func(c membership.Change) bool { return c.Late && c.Entry.ID == r.Entry.ID })
 }
 
-// RemovesOldCA reports whether a resource is the last stage of a CA rotation.
+// RemovesOldCA reports whether a resource is a CA in the last stage of its rotation, which deletes
+// the old CA.
 func RemovesOldCA(r resource.Resource) bool {
 	ca, ok := r.(resource.Authority)
 	return ok && ca.Stage == resource.StageForget
@@ -109,7 +113,7 @@ func StepsOf(items []Item, are func(Item) bool) []StepID {
 	return ids
 }
 
-// APIServerGates returns the gates that check the API servers' health.
+// APIServerGates returns the IDs of the API servers' health checks.
 func APIServerGates(items []Item) []StepID {
 	return StepsOf(items, func(item Item) bool {
 		gate, is := item.Step.Resource.(resource.Gate)
@@ -117,9 +121,9 @@ func APIServerGates(items []Item) []StepID {
 	})
 }
 
-// Originals returns the existing files and settings that a resource takes over on its host. It
-// returns nil if the resource can't have existed before kinstall, or if removing the resource
-// already restores the previous state.
+// Originals returns the files and settings on a host that a resource may overwrite, so that a reset
+// can restore them. It returns nil if the resource can't have existed before kinstall, or if
+// removing the resource already restores the previous state.
 func Originals(item *Item, facts fact.Set) []fact.Original {
 	var all []fact.Original
 	add := func(kind fact.OriginalKind, names ...string) {
@@ -166,8 +170,9 @@ func Originals(item *Item, facts fact.Set) []fact.Original {
 	return all
 }
 
-// CreatedByDaemons returns the directories, links and units that packages, runtimes, kubelets and CNI
-// plugins create themselves. It excludes a Docker that the user installs beside the cluster.
+// CreatedByDaemons returns the directories, network interfaces and units that packages, runtimes,
+// kubelets and CNI plugins create themselves. Docker's are included only if the docker argument is
+// true, because the user may run a separate Docker beside the cluster.
 func CreatedByDaemons(docker bool) []fact.Original {
 	directories := []string{
 		"/var/lib/containerd", "/var/lib/cni", "/var/log/pods", "/var/log/containers", "/var/log/kubernetes",
@@ -206,9 +211,9 @@ func ItemsByID(items []Item) map[StepID]*Item {
 	return byID
 }
 
-// DropIns returns the orphaned drop-ins of each remaining unit. systemd reads a drop-in as long as
-// the file exists, so the file is removed during its unit's rolling update or before the unit
-// starts.
+// DropIns maps the step of each unit to the steps that delete its obsolete systemd drop-ins. Units
+// that are themselves deleted are omitted. systemd applies a drop-in as long as the file exists, so
+// the file must be deleted during the unit's rolling update or before the unit starts.
 func DropIns(items []Item) map[StepID][]StepID {
 	found := map[StepID][]StepID{}
 	isOrphan := func(item Item) bool {

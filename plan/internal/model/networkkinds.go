@@ -9,29 +9,30 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// NetworkKind describes how one kind of pod network differs from the others, apart from its
-// inventory attributes.
+// NetworkKind describes one type of pod network, such as flannel: its daemons and its routes. The
+// user's settings for the network are in the inventory.
 type NetworkKind struct {
 	Kind string
-	// programs are the daemons that carry pod traffic between hosts, for every store and mode.
-	// Their leftovers are recognized by resource kind (resource.Descriptor.CarriesPods).
+	// programs lists the daemons that carry pod traffic between hosts, in any configuration of this
+	// network. The routes and interfaces that they leave behind are not listed, because
+	// resource.Descriptor.CarriesPods identifies those.
 	programs []resource.ID
-	// EachHost lists the resource kinds that change when nodes are added or removed, including
-	// kinds from other kinstall versions. Such a change does not count as a switch to another pod
-	// network.
+	// EachHost lists the resource types that change whenever a node is added or removed, such as
+	// static routes. It includes types that only other kinstall versions create. Deleting such a
+	// resource does not mean that the cluster switches to another pod network.
 	EachHost []resource.Kind
 	// learnt is true if the daemon installs a route to each other host's subnet. metric is the
 	// metric of those routes.
 	learnt bool
 	metric int
-	// reached describes how hosts reach each other's pods, by backend, mode or tunnel type. The key
-	// is "" if the kind has no such option.
+	// reached holds a description, for users, of how hosts reach each other's pods. The key is the
+	// network's backend, mode or tunnel type, or "" if the network has no such option.
 	reached map[string]string
 	// Withdraws is true if the network's routes disappear as soon as it is removed.
 	Withdraws bool
 }
 
-// NetworkKinds describes each of inventory.NetworkKinds.
+// NetworkKinds describes each type of pod network in inventory.NetworkKinds.
 func NetworkKinds() []NetworkKind {
 	return []NetworkKind{
 		{Kind: inventory.NetworkRoutes, reached: map[string]string{"": "a static route on each host to each other host's subnet"}, EachHost: []resource.Kind{resource.KindStaticRoutes, resource.KindRoute}, Withdraws: true},
@@ -59,15 +60,15 @@ func Reached(inv *inventory.Inventory) string {
 	return NetworkOf(inv).reached[cmp.Or(n.Backend, n.Mode, n.Tunnel)]
 }
 
-// Carries reports whether a resource carries the network's traffic: its daemon or one of its per-host
-// resources.
+// Carries reports whether a resource carries this network's traffic. That is true for the network's
+// daemons and for the resource types in EachHost.
 func (n NetworkKind) Carries(id resource.ID) bool {
 	return slices.Contains(n.programs, id) || slices.Contains(n.EachHost, id.Kind())
 }
 
-// CarriesPods reports whether a resource carries pod traffic between hosts. This is true for
-// certain resource kinds and for the networks' daemons. When a network is removed, these resources
-// are deleted before its files, certificates and images.
+// CarriesPods reports whether a resource carries pod traffic between hosts, as routes and network
+// daemons do. When a pod network is removed, these resources are deleted before the network's
+// files, certificates and images.
 func CarriesPods(id resource.ID) bool {
 	kind := Describe(id)
 	return kind.CarriesPods || kind.Program() && slices.ContainsFunc(NetworkKinds(), func(n NetworkKind) bool { return slices.Contains(n.programs, id) })

@@ -27,8 +27,8 @@ type Observation struct {
 // Observed is the observed state of all hosts and of the cluster's API.
 type Observed struct {
 	Hosts map[string]Observation
-	// Elsewhere holds the hosts that -limit excludes. They get only the queries that concern the
-	// whole cluster.
+	// Elsewhere holds the state of the hosts that -limit excludes. kinstall collects from them only
+	// the facts that concern the whole cluster.
 	Elsewhere map[string]Observation
 	// Leaving holds the hosts that are being removed (Plan.Departures), except permanently lost
 	// ones.
@@ -39,7 +39,7 @@ type Observed struct {
 	ClusterErr error
 }
 
-// Facts returns a host's facts. They are empty if the host was not observed.
+// Facts returns the facts that kinstall collected from a host. They are empty if it collected none.
 func (o Observed) Facts(host string) fact.Set {
 	switch host {
 	case Operator:
@@ -53,8 +53,8 @@ func (o Observed) Facts(host string) fact.Set {
 	return o.Hosts[host].Facts
 }
 
-// Learnt returns the observed facts of a host that is in the plan, excluded from it, or being
-// removed. ok is false if the host was not reached.
+// Learnt returns the facts that kinstall collected from a host. Unlike Facts, it also finds hosts
+// that -limit excludes. ok is false if kinstall did not reach the host.
 func (o Observed) Learnt(host string) (facts fact.Set, ok bool) {
 	observation, ok := o.Hosts[host]
 	if !ok {

@@ -8,30 +8,31 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Rollout describes, as plain data, the rolling update of a service on a running cluster. The
-// members of a group change one after another. Package rollout makes the decisions.
+// Rollout describes the rolling update of one instance of a service, such as the API server on one
+// host. The instance is called a member of its group, and the members change one after another.
+// Rollout is plain data: package rollout makes the decisions.
 type Rollout struct {
-	Group string // one of the constants below
+	Group string // the rolling update group, such as GroupEtcd
 	// Before lists the checks that must pass before a running member is changed. They show that the
 	// other members can take over.
 	Before []resource.Gate
 	// After lists the checks that must pass after the change, and again after a short wait. If a
 	// check fails, the member's files are rolled back.
 	After []resource.Check
-	// Drains are the load balancers that must send the member no new connections during its update.
-	// An API server that has just started listening may not have loaded its authorization rules
-	// yet.
+	// Drains lists the load balancers that must send no new connections to an API server during its
+	// update. A restarted API server listens before it has loaded its authorization rules, so it
+	// could reject valid requests.
 	Drains []Drain
-	// Evacuate is the node to cordon and drain before the member changes, or "". The node is
-	// uncordoned after the member passes its health check or is rolled back. The plan queries the
-	// node's pods (fact.Query.Pods) if it has to show their number.
+	// Evacuate is the node to cordon and drain before the service changes, or "". The node is
+	// uncordoned after the service passes its health check or is rolled back. If the plan has to
+	// show how many pods the drain evicts, it queries them with fact.Query.Pods.
 	Evacuate string
 	// Timeout limits the wait for the checks in the After field. 0 means the default.
 	Timeout time.Duration
 }
 
-// Drain holds two configurations of a load balancer: the normal configuration, and a configuration
-// without the member that is being updated.
+// Drain holds two configurations of a load balancer. File is the normal configuration. Without is
+// the configuration that sends no new connections to the API server that is being updated.
 type Drain struct {
 	Host    string
 	Unit    string        // the unit to reload
@@ -55,12 +56,13 @@ const (
 	GroupProxies              = "kube-proxy"
 )
 
-// NeedsRollingUpdate reports whether a member is changed by a rolling update. The parameter "up" is
-// true if the member is running. The parameter "living" is true if its group is in service.
+// NeedsRollingUpdate reports whether a service is changed by a rolling update. The parameter "up"
+// is true if the service is running on this host. The parameter "living" is true if its rolling
+// update group is in service.
 //
-// A running member needs a rolling update if its group is in service. A stopped member that ran
-// before also needs a rolling update, so that its files are rolled back if it does not start with
-// the new files.
+// A running service needs a rolling update if its group is in service. A stopped service that ran
+// before also needs one, so that its old files are restored if it does not start with the new
+// files.
 func NeedsRollingUpdate(step Step, facts fact.Set, up, living bool) bool {
 	if up {
 		return living
@@ -69,7 +71,8 @@ func NeedsRollingUpdate(step Step, facts fact.Set, up, living bool) bool {
 	return known && isProcess(step.Resource) && (living || WasHealthy(step.Resource, facts))
 }
 
-// IsRunning reports whether a member of a group is running on its host.
+// IsRunning reports whether a unit or static pod is running on its host. For the API server's
+// serving certificate, it reports whether the API server is running.
 func IsRunning(r resource.Resource, facts fact.Set) bool {
 	switch r := r.(type) {
 	case resource.Unit:
@@ -85,14 +88,15 @@ func IsRunning(r resource.Resource, facts fact.Set) bool {
 	return false
 }
 
-// isProcess reports whether a member is a process and not a serving certificate. A serving
-// certificate is treated as an ordinary file while its API server is not running.
+// isProcess reports whether the resource of a rolling update is a unit or static pod. The only
+// other such resource is the API server's serving certificate, which is treated as an ordinary file
+// while the API server is not running.
 func isProcess(r resource.Resource) bool {
 	_, certificate := r.(resource.Certificate)
 	return !certificate
 }
 
-// WasHealthy reports whether a member has ever passed its health check.
+// WasHealthy reports whether a service has ever passed its health check on this host.
 func WasHealthy(r resource.Resource, facts fact.Set) bool {
 	id := r.ID()
 	if !isProcess(r) {
@@ -102,10 +106,13 @@ func WasHealthy(r resource.Resource, facts fact.Set) bool {
 	return known && !record.Unproven
 }
 
-// IsPart reports whether one of a member's inputs is written during the member's rolling update.
-// That is the case if the step replaces a file that the member reads at startup, or if an earlier
-// apply replaced the file without recording it. Packages and images are installed beforehand: the
-// distribution replaces packages, and each image version has its own name.
+// IsPart reports whether a file that a service reads at startup is written during the service's
+// rolling update, instead of before it. That is the case if the plan changes the file, or if an
+// earlier apply changed the file without recording it.
+//
+// Packages and images are always installed before the rolling update. The distribution's package
+// manager replaces packages itself, and a new image does not replace the old one, because it has
+// another name.
 func IsPart(item Item, facts fact.Set) bool {
 	switch r := item.Step.Resource.(type) {
 	case resource.File, resource.Artifact, resource.Certificate, resource.AuthorityFile, resource.Orphan:

@@ -1,5 +1,5 @@
-// Package model defines the data that all stages of the pipeline share: steps, the observed state,
-// and the items and problems of a delta. Package plan exports its public types as aliases.
+// Package model defines the data that all stages of planning share: steps, the state that was read
+// from hosts, planned changes, and problems. Package plan exports the public types as aliases.
 package model
 
 import (
@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// InputSteps returns the steps that write the inputs of a unit or static pod. The unit or pod must
-// wait for them.
+// InputSteps returns the steps that write the inputs of a unit or static pod, such as its binary
+// and configuration files. The unit or pod must wait for these steps.
 func InputSteps(host string, inputs []resource.Input) []StepID {
 	var ids []StepID
 	for _, input := range inputs {
@@ -21,12 +21,14 @@ func InputSteps(host string, inputs []resource.Input) []StepID {
 	return ids
 }
 
-// IDOf returns the ID of a resource's step, as a list of dependencies. The step may be added later.
+// IDOf returns a list with one element, the ID of a resource's step on a host. The list is for use
+// as another step's dependencies. The step does not have to exist yet.
 func IDOf(host string, r resource.Resource) []StepID {
 	return []StepID{NewStepID(host, r.ID())}
 }
 
-// RecordedOnControlPlane reports whether a resource is recorded on the control-plane nodes.
+// RecordedOnControlPlane reports whether a resource is tracked in the state files of the
+// control-plane nodes.
 func RecordedOnControlPlane(id resource.ID) bool {
 	scope := Describe(id).Scope
 	return scope == resource.ScopeCluster || scope == resource.ScopeControlPlane
@@ -48,7 +50,8 @@ func ControlPlane(inv *inventory.Inventory) []*inventory.Host {
 // ServerStep returns the ID of a host's API server step.
 func ServerStep(host string) StepID { return NewStepID(host, layout.PodID(layout.APIServerPod)) }
 
-// Pseudo hosts, for steps that run on no host. A host name can't contain parentheses.
+// These placeholders are the host names of steps that don't run on an inventory host. They can't
+// collide with a real host name, because host names can't contain parentheses.
 const (
 	Operator = "(operator)" // the local machine
 	Cluster  = "(cluster)"  // the cluster's API
@@ -65,14 +68,15 @@ type Step struct {
 	After []StepID
 	// Rollout describes the rolling update of a service. It is nil for other resources.
 	Rollout *Rollout
-	// Successor marks a step that carries pod traffic between hosts. Such steps take over from a
-	// previous network one host at a time.
+	// Successor is true if the step sets up the routes or tunnels that carry pod traffic between
+	// hosts. If the cluster switches to another pod network, such steps run on one host at a time.
 	Successor bool
-	// Repeats means that the step only repeats network changes that earlier steps have confirmed,
-	// so it needs no automatic rollback.
+	// Repeats is true if the step only repeats network changes that earlier steps have already made
+	// without losing the connection. Such a step needs no automatic rollback.
 	Repeats bool
-	// Block names the inventory block that configures the resource, besides the host's block. The
-	// inventory may omit that block. Block is "" for deletions and for steps that Diff adds.
+	// Block names the inventory block that configures the resource, such as "etcd". The host's own
+	// block may configure it too. The named block need not exist in the inventory. Block is "" for
+	// deletions and for steps that Diff adds.
 	Block string
 	// User is the `step` block that defines the step, or nil.
 	User *inventory.UserStep
@@ -98,7 +102,7 @@ const (
 // ID returns the step's name.
 func (s Step) ID() StepID { return NewStepID(s.Host, s.Resource.ID()) }
 
-// NewStepID joins a host and a resource.
+// NewStepID returns the ID of the step for a resource on a host.
 func NewStepID(host string, id resource.ID) StepID { return StepID(host + "/" + string(id)) }
 
 // Kind returns the kind of the step's resource.
@@ -120,8 +124,8 @@ type AddressRow struct {
 	BridgeV6    string `json:"bridge_address_v6,omitempty"`
 }
 
-// Describe returns the descriptor of a resource's kind. It is empty for a kind that only another
-// version of kinstall knows.
+// Describe returns the properties of a resource's type, such as its scope. The result is empty for
+// a type that only another version of kinstall knows.
 func Describe(id resource.ID) resource.Descriptor {
 	d, _ := resource.Describe(id.Kind())
 	return d

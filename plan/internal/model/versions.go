@@ -14,14 +14,16 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Versioned is a versioned component. During an upgrade, hosts may run different versions of it.
+// Versioned describes a component whose version kinstall checks. During an upgrade, hosts may run
+// different versions of the component.
 type Versioned struct {
 	Name, Plural string // "API server", "API servers"
 	// Behind is the number of minor versions by which the component may be older than the API
-	// servers (https://kubernetes.io/releases/version-skew-policy/). It may never be newer.
+	// servers (https://kubernetes.io/releases/version-skew-policy/). No component may be newer than
+	// the API servers.
 	Behind int
-	// Found returns the observed version that a host runs or is about to run, or "" if that is
-	// unknown.
+	// Found returns the component's version on a host, or "" if that is unknown. The version may be
+	// installed but not yet running.
 	Found func(o Observed, host string) string
 }
 
@@ -45,8 +47,8 @@ func KubernetesComponents() []Versioned {
 // HostVersion is a version that was found on a host.
 type HostVersion struct{ Host, Version string }
 
-// Versions returns a component's version on each observed host, in inventory order. It includes
-// hosts that the plan excludes.
+// Versions returns a component's version on each host where it is known, in inventory order. Hosts
+// that -limit excludes are included.
 func (p *Index) Versions(o Observed, of Versioned) []HostVersion {
 	var all []HostVersion
 	for i := range p.Inventory.Hosts {
@@ -58,10 +60,12 @@ func (p *Index) Versions(o Observed, of Versioned) []HostVersion {
 	return all
 }
 
-// ReleaseForm matches the versions that can be compared.
+// ReleaseForm matches versions of the form MAJOR.MINOR.PATCH. kinstall can compare only such
+// versions.
 var ReleaseForm = regexp.MustCompile(`^[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}$`)
 
-// AsRelease returns a version without its leading v, or "" if it can't be compared.
+// AsRelease returns a version without its leading "v", or "" if the version does not match
+// ReleaseForm.
 func AsRelease(version string) string {
 	version = strings.TrimPrefix(version, "v")
 	if !ReleaseForm.MatchString(version) {
@@ -70,8 +74,8 @@ func AsRelease(version string) string {
 	return version
 }
 
-// inManifest reads a version from the image in a static pod's manifest. The kubelet runs that
-// version, or is about to.
+// inManifest returns a function that reads a component's version from the image tag in its static
+// pod manifest. The kubelet runs that version, or is about to start it.
 func inManifest(pod string) func(Observed, string) string {
 	return func(o Observed, host string) string {
 		facts, ok := o.Learnt(host)
@@ -121,8 +125,8 @@ func KubeletVersion(o Observed, host string) string {
 	return OfArtifact(layout.ReleaseKubelet)(o, host)
 }
 
-// VersionQueries returns the queries for the component versions on a control-plane node. They also
-// go to nodes that the plan excludes.
+// VersionQueries returns the queries that read a control-plane node's static pod manifests, which
+// show the components' versions. kinstall also runs them on nodes that -limit excludes.
 func VersionQueries(host inventory.Host) []fact.Query {
 	if !host.Has(inventory.RoleMaster) {
 		return nil
@@ -176,8 +180,8 @@ func (g versionGroup) State(of Versioned) string {
 	return fmt.Sprintf("the %s of %s are %s", of.Plural, g.Hosts(), g.Version)
 }
 
-// Place returns the host name under which a problem with the group is reported, or the pseudo host
-// Cluster.
+// Place returns the host name under which a problem with these hosts is reported. For several
+// hosts, it returns the placeholder Cluster.
 func (g versionGroup) Place() string {
 	if len(g.names) == 1 {
 		return g.names[0]
@@ -185,7 +189,7 @@ func (g versionGroup) Place() string {
 	return Cluster
 }
 
-// ByVersion groups one component's findings by version, oldest first.
+// ByVersion groups hosts by the version of a component that they run, oldest version first.
 func ByVersion(found []HostVersion) []versionGroup {
 	var groups []versionGroup
 	for _, f := range found {
