@@ -9,9 +9,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// removeOldCALast removes the old CA from all hosts first, then from the pki directory, and then
-// from the directory's copies. An interrupted rotation therefore resumes instead of starting again,
-// and the directory is never older than the copies.
+// removeOldCALast orders the last stage of a CA rotation. The old CA is removed from all hosts
+// first, then from the local pki directory, and then from the directory's copies on the
+// control-plane nodes. If the apply is interrupted, the rotation therefore resumes instead of
+// starting again, and the local directory is never older than its copies.
 func (g *Graph) removeOldCALast() {
 	g.commit()
 	at := slices.IndexFunc(g.Items, func(item model.Item) bool { return model.RemovesOldCA(item.Step.Resource) })
@@ -64,25 +65,26 @@ func (g *Graph) deleteLast() {
 	for _, item := range gone {
 		id, host := item.Step.ID(), item.Step.Host
 		if g.PhaseOf(item.Step) != phaseCleanup {
-			continue // a drop-in or keepalived, which have their own rules
+			continue // drop-ins and keepalived are deleted earlier, see dropInsFirst and virtualIPMovesOnce
 		}
 		g.wait(id, changes[host]...)
 		g.wait(id, gates...)
-		if id.Kind() == resource.KindObject { // an add-on may replace it, for example CoreDNS
+		if id.Kind() == resource.KindObject { // also wait for the add-ons, because one of them may replace the object, such as CoreDNS
 			g.wait(id, addonGates...)
 		}
 		if !isProgram(item) {
 			g.wait(id, programs[host]...)
 		}
-		if model.Describe(item.Step.Resource.ID()).Remade { // a DaemonSet would recreate the resource
+		if model.Describe(item.Step.Resource.ID()).Remade { // delete DaemonSets first, because their pods would recreate this resource
 			g.wait(id, programs[model.Cluster]...)
 		}
 	}
 	g.Items = append(g.Items, gone...)
 }
 
-// balancersLast keeps load balancers and the virtual IP until the services on all hosts are
-// updated. A node's local balancer needs no rule, because every deletion waits for the changes on
+// balancersLast delays the deletion of load balancers and of the virtual IP until the services on
+// all hosts are updated, because those services may still use them. Node-local balancers are not
+// handled here: only their own host uses them, and every deletion already waits for the changes on
 // its host.
 func (g *Graph) balancersLast() {
 	dialled := model.StepsOf(g.orphans, func(item model.Item) bool {
@@ -103,8 +105,9 @@ func (g *Graph) networkKeysFirst() {
 		model.StepsOf(g.networkOrphans, func(item model.Item) bool { return item.Step.Resource.ID().Kind() == resource.KindEtcdKeys }))
 }
 
-// signersFirst makes kubelets request their certificates, during a CA rotation, only after all
-// controller managers have the new key. Any of them may be the leader that signs.
+// signersFirst makes kubelets request new certificates only after all controller managers have the
+// new CA key. This matters during a CA rotation: the controller manager that is the leader signs
+// the requests, and any of them may be the leader.
 func (g *Graph) signersFirst() {
 	signers := model.StepsOf(g.Items, func(item model.Item) bool {
 		return item.Change.Changes() && item.Step.Resource.ID() == layout.PodID(layout.ControllerPod)

@@ -13,10 +13,10 @@ import (
 //
 //   - Stopped members that have their data start before any of these steps.
 //   - Each step waits for the previous one.
-//   - A member is added to the list when its host is ready, and then starts.
-//   - The rolling update of running members waits for joining members, because etcd adds no
-//     member while another one is down.
-//   - API servers wait for etcd's gate, which waits for the promotions.
+//   - A new member is added to the list when its host is ready, and is then started.
+//   - The rolling update of running members waits until new members have joined, because etcd
+//     adds no member while another one is down.
+//   - API servers wait for etcd's health check, which waits until all learners are promoted.
 //   - A healthy member is removed once all API servers and other etcd clients have the new
 //     list. Then its service is stopped.
 func (g *Graph) changeMembers() {
@@ -54,7 +54,7 @@ func (g *Graph) changeMembers() {
 			after = g.readyToStart(items[unit])
 		case membership.PromoteMember:
 			step.Resource = resource.EtcdVoter{Entry: c.Entry, List: c.List}
-			if !slices.Contains(up, unit) { // otherwise an earlier apply has already started it
+			if !slices.Contains(up, unit) { // wait for the member to start, unless an earlier apply has already started it
 				after = []model.StepID{unit}
 			}
 		case membership.RemoveMember:
@@ -88,9 +88,9 @@ func (g *Graph) changeMembers() {
 	g.insert(steps)
 }
 
-// readyToStart returns the steps that must finish on a joining host before its member is added.
-// These are the etcd unit's dependencies. If the unit existed before, its inputs are excluded,
-// because its rolling update writes them.
+// readyToStart returns the steps that must finish on a host before it is added to etcd's member
+// list. These are the dependencies of the host's etcd unit. If the unit existed before, the steps
+// that write its files are omitted, because they run later, during the unit's rolling update.
 func (g *Graph) readyToStart(unit *model.Item) []model.StepID {
 	if unit == nil {
 		return nil
@@ -104,8 +104,8 @@ func (g *Graph) readyToStart(unit *model.Item) []model.StepID {
 	return slices.DeleteFunc(slices.Clone(unit.Step.After), func(id model.StepID) bool { return slices.Contains(inputs, id) })
 }
 
-// learnsOfMembers returns the steps that give etcd's clients the new member list, and their health
-// checks.
+// learnsOfMembers returns the steps that give etcd's clients the new member list, and the health
+// checks that follow those steps.
 func (g *Graph) learnsOfMembers() []model.StepID {
 	var ids []model.StepID
 	for _, item := range g.Items {

@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Graph is the part of a delta that the ordering rules read and extend.
+// Graph holds the planned changes and their dependencies, which the ordering rules read and extend.
 type Graph struct {
 	Plan        *model.Index
 	Observed    model.Observed
@@ -17,21 +17,21 @@ type Graph struct {
 	Leaving     []model.Departure
 	Members     []membership.Change    // planned changes of etcd's member list
 	Keys        []keyring.Change       // planned changes of the encryption keys
-	Keyring     resource.Keyring       // the final encryption keys
+	Keyring     resource.Keyring       // the encryption keys that API servers have after the apply
 	Restores    []resource.EtcdRestore // one for each etcd member that is restored
 	Reset       *resource.Reset        // how removed hosts are reset; nil if their data is kept
 
 	Upgrading, Restoring, Uninstalling bool
-	BackupLacksCA                      bool // the restored backup does not trust the current CA
+	BackupLacksCA                      bool // the backup that is being restored does not trust the current CA
 
 	// The rules add to these fields.
 	Items    []model.Item
 	Problems []model.Problem
-	Edges    map[model.StepID][]Edges // the edges that rules added, by the waiting step
+	Edges    map[model.StepID][]Edges // for each step, the dependencies that rules have added to it
 
-	networkOrphans, orphans []model.Item // see Arrange
-	rule                    *Rule        // the running rule
-	pending                 Dependencies // edges that are not yet in Step.After
+	networkOrphans, orphans []model.Item // the planned deletions, see Arrange
+	rule                    *Rule        // the rule that is currently being applied
+	pending                 Dependencies // new dependencies that commit has not yet copied to Step.After
 }
 
 // Edges lists the dependencies that one rule adds to a step. The Before slice is shared and must
@@ -44,7 +44,8 @@ type Edges struct {
 // Dependencies maps steps to the steps that they wait for.
 type Dependencies map[model.StepID][]model.StepID
 
-// dependencies returns the committed edges.
+// dependencies returns each step's Step.After. Dependencies that are still pending are not
+// included.
 func (g *Graph) dependencies() Dependencies {
 	deps := make(Dependencies, len(g.Items))
 	for _, item := range g.Items {
@@ -53,8 +54,8 @@ func (g *Graph) dependencies() Dependencies {
 	return deps
 }
 
-// wait makes a step wait for other steps. The next call of Graph.commit copies these edges to
-// Step.After.
+// wait makes a step wait for other steps. The new dependencies are pending until Graph.commit
+// copies them to Step.After.
 func (g *Graph) wait(id model.StepID, before ...model.StepID) {
 	if len(before) == 0 {
 		return
@@ -73,7 +74,8 @@ func (g *Graph) follow(later, earlier []model.StepID) {
 	}
 }
 
-// insert appends new items, and attributes their edges to the running rule.
+// insert adds new steps to the graph, and records the current rule as the reason for their
+// dependencies.
 func (g *Graph) insert(items []model.Item) {
 	for _, item := range items {
 		g.record(item.Step.ID(), item.Step.After)
@@ -81,7 +83,8 @@ func (g *Graph) insert(items []model.Item) {
 	g.Items = append(g.Items, items...)
 }
 
-// record attributes edges to the running rule.
+// record stores the current rule as the reason for the given dependencies of a step, so that
+// `kinstall explain` can show it.
 func (g *Graph) record(id model.StepID, before []model.StepID) {
 	if g.Edges == nil {
 		g.Edges = map[model.StepID][]Edges{}
@@ -89,8 +92,9 @@ func (g *Graph) record(id model.StepID, before []model.StepID) {
 	g.Edges[id] = append(g.Edges[id], Edges{g.rule, before})
 }
 
-// commit moves the pending edges into Step.After. Only rules that need the complete graph call
-// commit. The other rules expect Step.After to hold only the edges that components declared.
+// commit copies the pending dependencies to Step.After. A rule calls commit only if it needs the
+// complete graph, because the other rules expect Step.After to hold only the dependencies that
+// components declared.
 func (g *Graph) commit() { g.commitTo(g.Items) }
 
 func (g *Graph) commitTo(items []model.Item) {

@@ -9,25 +9,25 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// keyOrder inserts the stages of an encryption key change into the delta.
+// keyOrder holds the working state of changeKeys.
 type keyOrder struct {
 	graph   *Graph
 	items   map[model.StepID]*model.Item
 	steps   []model.Item
-	last    []model.StepID // dependencies of the next stage's step
-	pods    []model.StepID // API servers that start or restart
+	last    []model.StepID // the steps that the next added step must wait for
+	pods    []model.StepID // the steps that start or restart API servers
 	reads   []model.StepID
-	crossed bool // the edges to the API servers have been added
+	crossed bool // the wait for all API servers, before the first write with a new key, has been added
 }
 
 // changeKeys adds the steps that add and remove the API servers' encryption keys, and orders them:
 //
-//   - API servers change one at a time, and stored objects are rewritten between stages.
-//   - An API server that starts or restarts gets its file first.
+//   - API servers change one at a time. Stored objects are rewritten before old keys are removed.
+//   - An API server that starts or restarts gets its encryption configuration file first.
 //   - The first API server to write with a new key waits for all restarting API servers,
-//     because each of them must be able to read that key.
-//   - If the inventory disables encryption, API servers restart without the file only when
-//     nothing needs it any more.
+//     because each of them must be able to read with that key.
+//   - If the inventory disables encryption, API servers restart without the file only after
+//     all stored objects are decrypted.
 func (g *Graph) changeKeys() {
 	k := keyOrder{graph: g, items: map[model.StepID]*model.Item{}}
 	var finals []*model.Item
@@ -60,8 +60,8 @@ func (g *Graph) changeKeys() {
 	g.insert(k.steps)
 }
 
-// add adds the step for one key change. The step for a host's final configuration already exists,
-// so it is only updated.
+// add adds the step for one change of encryption keys. The last stage writes a host's final
+// configuration file. The plan already has a step for that file, so add updates that step instead.
 func (k *keyOrder) add(c keyring.Change) {
 	wanted := len(k.graph.Keyring) > 0
 	if c.Stage != keyring.StageRead && wanted && !k.crossed {
@@ -70,7 +70,7 @@ func (k *keyOrder) add(c keyring.Change) {
 	}
 	restoring := k.graph.Restoring
 	if c.Stage != keyring.StageRead && restoring {
-		k.last = append(k.last, model.NewStepID(model.Cluster, layout.EtcdGateID)) // rewrite the objects from the restored backup
+		k.last = append(k.last, model.NewStepID(model.Cluster, layout.EtcdGateID)) // wait for the restored etcd, because its objects must be rewritten
 	}
 	switch c.Stage {
 	case keyring.StageRewrite:
@@ -86,7 +86,7 @@ func (k *keyOrder) add(c keyring.Change) {
 		config.Before, config.Read = c.Before, true
 		item.Step.Resource = config
 		item.Change.Fields = config.Keyring.Changes(c.Before)
-		if !item.Change.Changes() { // the file is currently correct, but an earlier stage adds keys
+		if !item.Change.Changes() { // the file already has its final content, but an earlier stage adds keys that this step must remove
 			item.Change.Action = resource.Update
 			item.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "no object needs the other keys any more"}}
 		}
@@ -103,14 +103,15 @@ func (k *keyOrder) add(c keyring.Change) {
 			k.graph.wait(model.ServerStep(c.Host), id)
 		}
 		if c.Stage == keyring.StageRead {
-			for _, m := range k.graph.Restores { // etcd stops only when the backup's keys are in place
+			for _, m := range k.graph.Restores { // the restore stops etcd only after the API servers have the backup's keys
 				k.graph.wait(model.NewStepID(m.Name, m.ID()), id)
 			}
 		}
 	}
 }
 
-// reloads reports whether an API server reloads the file in this stage without a restart.
+// reloads reports whether a running API server will reload its encryption configuration file after
+// this change, without a restart.
 func (k *keyOrder) reloads(c keyring.Change) bool {
 	if c.Stage == keyring.StageRead && k.graph.Restoring {
 		return false // the API server may be down until etcd is restored
@@ -156,9 +157,10 @@ func (k *keyOrder) put(host string, r resource.Resource) {
 	k.last = []model.StepID{step.ID()}
 }
 
-// finish orders the step that writes the final configuration. If the key change has stages, the
-// step runs after all of them. Otherwise it runs before its API server starts. If the API servers
-// don't restart, it runs on one API server at a time.
+// finish orders the step that writes an API server's final encryption configuration. If the keys
+// change in stages, the step runs after all stages. If there are no stages and the API server
+// starts or restarts, the step runs before that start. Otherwise the file changes on one API server
+// at a time.
 func (k *keyOrder) finish(item *model.Item) {
 	config, ok := item.Step.Resource.(resource.EncryptionConfig)
 	if !ok || config.Read { // keyOrder.add has already ordered this step
@@ -181,9 +183,9 @@ func (k *keyOrder) finish(item *model.Item) {
 	k.last = []model.StepID{item.Step.ID()}
 }
 
-// copyKeysFirst makes steps that write key material wait until every reachable
-// control-plane node has a copy of it. A key that is in use can then always be recovered,
-// even if the apply is killed and its directory is lost.
+// copyKeysFirst makes steps that write keys or certificates to hosts wait until every reachable
+// control-plane node has a copy of the pki directory. A key that is in use can then always be
+// recovered, even if the apply is killed and the local pki directory is lost.
 func (g *Graph) copyKeysFirst() {
 	copies := model.StepsOf(g.Items, func(item model.Item) bool {
 		return model.IsPKICopy(item) && item.Step.Resource.(resource.PKICopy).ChangesKeys()

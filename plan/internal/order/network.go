@@ -10,21 +10,24 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// switchNetwork orders the switch from one pod network to another, so that pods stay connected and a bad
-// change affects only one host.
+// switchNetwork orders the switch from one pod network to another, so that pods stay connected and
+// a bad change affects only one host.
 //
-// The new network is installed beside the old one, one host at a time. After each host, a gate
-// checks that its pods and all others still reach each other. When every host has the new route to
-// every other host, the old network is removed, again one host at a time with gates. The networks
-// can coexist because their routes have different metrics: 0 for flannel, 32 for BIRD and 64 for
-// static routes (see resource.RouteMetric). A packet takes the route with the lowest metric, and
-// hosts accept packets from either network.
+// The new network is installed beside the old one, one host at a time. After each host, a health
+// check verifies that its pods and the pods of the other hosts still reach each other. When every
+// host has the new routes, the old network is removed, again one host at a time and with the same
+// checks.
 //
-// Interfaces and switches are removed when no host sends through them. flannel's etcd keys are
-// removed when no flannel is left to recreate them.
+// The networks can coexist because their routes have different metrics: 0 for flannel, 32 for BIRD
+// and 64 for static routes (see resource.RouteMetric). A packet takes the route with the lowest
+// metric, and hosts accept packets from either network.
 //
-// No gates are added if there is no switch, as on a first installation or when only nodes are added
-// or removed.
+// The old interfaces and Open vSwitch bridges are removed when no host sends traffic through them.
+// flannel's etcd keys are removed after flannel has stopped on all hosts, because flannel would
+// recreate them.
+//
+// No checks are added if the network stays the same, as on a first installation or when only nodes
+// are added or removed.
 func (g *Graph) switchNetwork() {
 	leaving := g.networkOrphans
 	if !g.switches(leaving) {
@@ -40,24 +43,26 @@ func (g *Graph) switchNetwork() {
 	g.insert(append(interim, h.gates...))
 }
 
-// handover is a chain of gates, each of which waits for the previous one.
+// handover builds the sequence of connectivity checks for a switch of pod networks. Each check
+// waits for the previous one.
 type handover struct {
 	inventory *inventory.Inventory
 	hosts     []string // hosts that run pods, in inventory order
 	all       []string // all hosts, with or without pods
 	gates     []model.Item
-	last      []model.StepID // the last gate, which the next step waits for
+	last      []model.StepID // the most recently added check, which the next step waits for
 }
 
-// newHandover starts the chain with a gate that records the current connectivity. If traffic is
-// rerouted, an unreachable host is a problem, because its pods would be cut off.
+// newHandover starts the sequence with a check that records which pods can currently reach each
+// other. If reroutes is true, it reports each unreachable host as a problem. That host would miss
+// the switch, and its pods would be cut off.
 func (g *Graph) newHandover(reroutes bool) *handover {
 	h := &handover{inventory: g.Plan.Inventory, all: g.Plan.Hosts()}
 	var tools []model.StepID
 	for _, row := range g.Plan.Addresses {
 		switch {
 		case row.Bridge == "" || !g.Plan.Covers(row.Host):
-		case g.Unreachable[row.Host] != nil && !reroutes: // the route to this host does not change
+		case g.Unreachable[row.Host] != nil && !reroutes: // no problem, because the route to this host does not change
 		case g.Unreachable[row.Host] != nil:
 			g.Problems = append(g.Problems, model.Problem{Host: row.Host, Summary: "can't be reached, and the pod network changes: its pods would lose their connection to other hosts' pods",
 				Hint: "make the host reachable, or remove it from the inventory; with -limit, only the hosts that you name are changed"})
@@ -70,15 +75,15 @@ func (g *Graph) newHandover(reroutes bool) *handover {
 	return h
 }
 
-// gate adds a gate to the chain.
+// gate appends a connectivity check to the sequence.
 func (h *handover) gate(kind resource.CheckKind, host, text string, after []model.StepID) {
 	step := model.Step{Host: model.Cluster, Resource: resource.Gate{Check: resource.Check{Kind: kind, Host: host, Text: text}}, After: model.SortedIDs(slices.Concat(after, h.last))}
 	h.gates = append(h.gates, model.Item{Step: &step, Change: &resource.Change{Action: resource.Wait}})
 	h.last = []model.StepID{step.ID()}
 }
 
-// arrive orders the new network's steps: cluster-wide steps first, then one host at a time. It
-// returns these steps, grouped by host.
+// arrive orders the steps that install the new network: cluster-wide steps first, then one host at
+// a time, with a check after each host. It returns these steps, grouped by host.
 func (h *handover) arrive(g *Graph, interim []model.Item) map[string][]model.StepID {
 	arriving, ahead := map[string][]model.StepID{}, map[string]model.StepID{}
 	for _, item := range g.Items {
@@ -111,8 +116,9 @@ func (h *handover) arrive(g *Graph, interim []model.Item) map[string][]model.Ste
 	return arriving
 }
 
-// depart adds the gates for removing the old network one host at a time. For each host, it returns
-// the steps that the removal waits for. Cluster-wide resources are removed first.
+// depart adds the connectivity checks for removing the old network, one host at a time. The result
+// maps each host to the check that must pass before the old network is removed from that host.
+// Cluster-wide resources are removed first.
 func (h *handover) depart(leaving []model.Item) map[string][]model.StepID {
 	turn := map[string][]model.StepID{model.Cluster: h.last}
 	gone, pods := map[string][]model.StepID{}, map[string]bool{}
@@ -133,9 +139,10 @@ func (h *handover) depart(leaving []model.Item) map[string][]model.StepID {
 	return turn
 }
 
-// interimRoutes returns temporary routes for a switch to flannel's host-gw backend. flannel does
-// not add a route while the old network has an equivalent route. When the old network withdraws its
-// route, flannel takes ten seconds to notice. The temporary routes cover that gap.
+// interimRoutes returns steps that add temporary routes during a switch to flannel's host-gw
+// backend. flannel does not add a route while the old network has an equivalent route. After the
+// old route disappears, flannel takes ten seconds to add its own. The temporary routes keep pods
+// connected during that time.
 func (g *Graph) interimRoutes(hosts []string, leaving []model.Item) []model.Item {
 	n := g.Plan.Inventory.Network
 	if n.Kind != inventory.NetworkFlannel || n.Backend != inventory.FlannelHostGW {
@@ -164,11 +171,11 @@ func (g *Graph) interimRoutes(hosts []string, leaving []model.Item) []model.Item
 	return items
 }
 
-// switches reports whether pod traffic between existing hosts may take a new path: a network is
-// removed, or its daemon restarts.
+// switches reports whether pod traffic between existing hosts may take a new path. That is the case
+// if an old network is removed, or if a network daemon restarts.
 func (g *Graph) switches(leaving []model.Item) bool {
 	if !g.Plan.Inventory.Network.Bridged() {
-		return false // no kinstall network takes over
+		return false // the new network is external, so kinstall has no switch to order
 	}
 	for _, item := range g.Items {
 		if !item.Step.Successor {
@@ -185,9 +192,9 @@ func (g *Graph) switches(leaving []model.Item) bool {
 	})
 }
 
-// reroutes reports whether pod traffic really takes a new path. The path stays the same if nothing
-// is removed and flannel only restarts with the same network. Examples are an upgrade of flannel
-// and a new API or etcd address.
+// reroutes reports whether pod traffic really takes a new path. It returns false if flannel only
+// restarts with an unchanged network configuration and nothing is removed. That happens when
+// flannel is upgraded, or when the address of the API or of etcd changes.
 func (g *Graph) reroutes(leaving []model.Item) bool {
 	if len(leaving) > 0 || g.Plan.Inventory.Network.Kind != inventory.NetworkFlannel {
 		return true
@@ -198,9 +205,10 @@ func (g *Graph) reroutes(leaving []model.Item) bool {
 	})
 }
 
-// removeOldNetwork orders the removal of a network's resources. Each removal waits for the steps in
-// turn[host], and for the removal of the daemons that would recreate the resource. If other hosts
-// may still use a resource, its removal waits for the steps in the "end" parameter.
+// removeOldNetwork orders the deletions of an old pod network's resources. A deletion on a host
+// waits for the steps in turn[host]. If a daemon would recreate the resource, the deletion also
+// waits until that daemon is removed. If other hosts may still use the resource, the deletion also
+// waits for the steps in the "end" parameter.
 func (g *Graph) removeOldNetwork(leaving []model.Item, turn map[string][]model.StepID, end []model.StepID) {
 	programs := map[string][]model.StepID{}
 	var all []model.StepID
@@ -226,8 +234,9 @@ func (g *Graph) removeOldNetwork(leaving []model.Item, turn map[string][]model.S
 	}
 }
 
-// mtu lowers the pods' MTU before traffic takes the new path, and raises it only after no traffic
-// takes the old path.
+// mtu orders a change of the pods' MTU, so that packets always fit both networks. A lower MTU is
+// set before traffic takes the new path. A higher MTU is set only after no traffic takes the old
+// path.
 func (g *Graph) mtu(arriving map[string][]model.StepID, end model.StepID) {
 	for _, item := range g.Items {
 		s := item.Step

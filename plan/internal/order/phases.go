@@ -11,21 +11,25 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Phase is a part of an apply. No step waits for a step of a later phase. Phases are not barriers,
-// because one slow or failed host would then delay all others.
+// Phase is a stage of an apply, such as "etcd" or "workers". No step waits for a step of a later
+// phase. A phase may begin before the previous phase has ended on all hosts, so that one slow or
+// failed host does not delay all others.
 //
-// There are three exceptions. When a running cluster gets a virtual IP, the clients' configuration,
-// including /etc/hosts, waits until the address is up. When a host is removed, its flannel keys in
-// etcd are deleted only after its flannel has stopped, because flannel would recreate them. In a CA
-// rotation, a load balancer that reads ca.crt replaces that file in its rolling update, before the
-// other readers restart.
+// In three cases, a step does wait for a later phase:
+//   - When a running cluster gets a virtual IP, the clients' configuration, including /etc/hosts,
+//     waits until that address is up.
+//   - When a host is removed, its flannel keys in etcd are deleted only after its flannel has
+//     stopped, because flannel would recreate them.
+//   - In a CA rotation, a load balancer that reads ca.crt replaces that file during its own rolling
+//     update. The other services that read the file restart after that.
 type Phase struct {
 	Title   string // the title in a plan
 	name    string // the name in a step block's `before` and `after` (see inventory.Phases), or ""
 	Changes string // the changes that the phase makes, for the docs
 	Check   string // the health check that dependent steps wait for, or ""
-	// A service belongs to the phase that lists its group, a gate to the phase that lists its
-	// check, and any other step to the phase that lists its kind. PhaseOf has the exceptions.
+	// These three fields assign steps to the phase. A service is assigned by its rolling update
+	// group, a health check by its type, and any other step by its resource type. PhaseOf lists the
+	// exceptions.
 	groups []string
 	gates  []resource.CheckKind
 	kinds  []resource.Kind
@@ -148,27 +152,27 @@ func (g *Graph) Phases() []*Phase {
 	return ChangePhases
 }
 
-// PhaseOf returns the phase of a step. It checks the special cases first, and then the groups,
-// checks and kinds that each phase lists.
+// PhaseOf returns the phase of a step. It handles the special cases first. For all other steps, it
+// looks up the phase with Graph.listed.
 func (g *Graph) PhaseOf(s *model.Step) *Phase {
 	inv := g.Plan.Inventory
 	switch r := s.Resource.(type) {
 	case resource.Orphan:
 		switch kind := r.Was.Kind(); {
-		case r.Was == layout.UnitID(layout.KeepalivedUnit) && inv.VirtualAddress().IsValid(): // it must stop while its peers still accept its advertisements
+		case r.Was == layout.UnitID(layout.KeepalivedUnit) && inv.VirtualAddress().IsValid(): // keepalived must stop while the other hosts still accept its VRRP advertisements
 			return g.phaseOfGroup(model.GroupVirtualIP)
 		case model.IsLeaving(g.Leaving, s.Host), g.Uninstalling, kind == resource.KindNode, kind == resource.KindHost:
 			return phaseDepartures
-		case g.Plan.Has(s.Host, layout.UnitOfDropIn(r.Was)): // systemd reads a drop-in as long as it exists
+		case g.Plan.Has(s.Host, layout.UnitOfDropIn(r.Was)): // delete an obsolete drop-in early, before its unit restarts
 			return phasePreparation
 		}
 		return phaseCleanup
 	case resource.Authority:
-		if model.RemovesOldCA(r) { // after no host trusts the old CA
+		if model.RemovesOldCA(r) { // the old CA is deleted only after no host trusts it
 			return phaseCleanup
 		}
 	case resource.PKICopy:
-		if r.Forgets { // see removeOldCALast
+		if r.Forgets { // the copy without the old CA is written last, see removeOldCALast
 			return phaseCleanup
 		}
 	case resource.EtcdRemoval:
@@ -176,15 +180,15 @@ func (g *Graph) PhaseOf(s *model.Step) *Phase {
 			return phaseCleanup
 		}
 	case resource.EncryptionStage:
-		if g.Restoring && r.Stage == string(keyring.StageRead) { // before etcd stops
+		if g.Restoring && r.Stage == string(keyring.StageRead) { // API servers get the backup's keys before the restore stops etcd
 			return phasePreparation
 		}
 	case resource.PodMTU:
-		if r.Grows(g.Observed.Facts(s.Host)) { // after no traffic uses the previous network
+		if r.Grows(g.Observed.Facts(s.Host)) { // the MTU is raised only after no traffic uses the previous network
 			return phaseCleanup
 		}
 	case resource.RotatedCertificate:
-		if r.Join != nil { // its bootstrap token expires within minutes
+		if r.Join != nil { // the kubelet's bootstrap token expires within minutes, so it can't be created earlier
 			return phaseWorkers
 		}
 	case resource.Object:
@@ -195,7 +199,9 @@ func (g *Graph) PhaseOf(s *model.Step) *Phase {
 			return phaseAccess
 		}
 	case resource.Unit:
-		// The timer takes the first snapshot at once. Restored members have no rolling update.
+		// The backup timer belongs to etcd's phase, because it takes a snapshot as soon as it
+		// starts. A restored etcd member needs this case too, because it has no rolling update
+		// group.
 		if r.Name == layout.BackupTimer || r.Name == layout.EtcdService && g.Restoring {
 			return phaseEtcd
 		}
@@ -219,7 +225,8 @@ func (g *Graph) PhaseOf(s *model.Step) *Phase {
 	return phasePreparation
 }
 
-// listed returns the phase that lists a step's group, check or kind, or nil.
+// listed returns the phase that lists a step's rolling update group, health check type or resource
+// type. It returns nil if no phase does.
 func (g *Graph) listed(s *model.Step) *Phase {
 	if s.Rollout != nil {
 		return g.phaseOfGroup(s.Rollout.Group)

@@ -20,7 +20,7 @@ func (g *Graph) removeHosts() {
 	for i := range g.Items {
 		item := &g.Items[i]
 		switch kind := model.Describe(item.Step.Resource.ID()); {
-		case ofAddon(item.Step.Resource): // a broken add-on must not keep a host in the cluster
+		case ofAddon(item.Step.Resource): // don't wait for add-ons, because a broken add-on would then block the removal
 		case item.Change.Changes() && kind.Remade && kind.Scope == resource.ScopeCluster:
 			remade = append(remade, item.Step.ID())
 		case item.Change.Changes() || item.Change.Action == resource.Wait:
@@ -30,15 +30,15 @@ func (g *Graph) removeHosts() {
 	elsewhere = g.independent(elsewhere, remade)
 	for _, l := range g.Leaving {
 		stopped := g.removeHost(l, elsewhere)
-		for _, id := range remade { // the host's daemons would recreate the resource while they run
+		for _, id := range remade { // wait until the host's daemons have stopped, because they would recreate the resource
 			g.wait(id, stopped...)
 		}
 	}
 }
 
 // independent returns the steps of the first list that don't depend, even indirectly, on any step
-// of the second list. A service's inputs are written during its rolling update, so they inherit the
-// service's dependencies.
+// of the second list. A service's files are written during its rolling update, so they count as
+// having the service's dependencies.
 func (g *Graph) independent(some, others []model.StepID) []model.StepID {
 	if len(others) == 0 {
 		return some
@@ -75,7 +75,7 @@ func (g *Graph) independent(some, others []model.StepID) []model.StepID {
 func (g *Graph) removeHost(l model.Departure, elsewhere []model.StepID) (stopped []model.StepID) {
 	here, asked := g.Observed.Leaving[l.Name]
 	if !l.Forgotten && (!asked || here.Err != nil) {
-		return nil // the host stays recorded, and checkDepartures reports it
+		return nil // the host is unreachable: it stays in the cluster's records, and checkDepartures reports it
 	}
 	var last []model.StepID // steps that must finish before the host's record is deleted
 	node, err := g.Observed.Cluster.Node(l.Name)
@@ -157,7 +157,7 @@ func (g *Graph) clearHost(host string, facts fact.Set, before []model.StepID) (a
 		first = step(containers, change, first)
 	}
 	isImage := func(item model.Item) bool { return item.Step.Resource.ID().Kind() == resource.KindImage }
-	if containers.Removed && !containers.All && runtime.Unit != "" { // remove images while the runtime still runs
+	if containers.Removed && !containers.All && runtime.Unit != "" { // the runtime stays installed, so remove kinstall's images before it stops
 		for _, item := range rest {
 			if isImage(item) {
 				first = append(slices.Clone(first), step(item.Step.Resource, *item.Change, first)...)
@@ -169,7 +169,7 @@ func (g *Graph) clearHost(host string, facts fact.Set, before []model.StepID) (a
 	for _, item := range rest {
 		if model.Describe(item.Step.Resource.ID()).Program() {
 			after := first
-			if g.PhaseOf(item.Step) != phaseDepartures { // keepalived, see virtualIPMovesOnce
+			if g.PhaseOf(item.Step) != phaseDepartures { // keepalived is ordered separately, see virtualIPMovesOnce
 				after = nil
 			}
 			programs = append(programs, step(item.Step.Resource, *item.Change, after)...)
@@ -180,7 +180,7 @@ func (g *Graph) clearHost(host string, facts fact.Set, before []model.StepID) (a
 		stopped = first
 	}
 	for _, item := range rest {
-		if isImage(item) { // the runtime is stopped by then, so its images stay
+		if isImage(item) { // a stopped runtime can't delete images, so they stay on the host
 			item.Change = &resource.Change{Action: resource.NoOp}
 		}
 		if !model.Describe(item.Step.Resource.ID()).Program() {
@@ -212,8 +212,8 @@ func (g *Graph) restoreOriginals(host string, facts fact.Set, after []model.Step
 	return []model.StepID{g.add(host, *g.Reset, change, after)}
 }
 
-// installedRuntime reports whether kinstall installed a host's runtime, so that all its containers
-// and images may be removed.
+// installedRuntime reports whether kinstall installed a host's container runtime. Only then may a
+// reset remove all containers and images, because none of them existed before kinstall.
 func installedRuntime(facts fact.Set, runtime component.RuntimeKind) bool {
 	list, err := facts.File(fact.OriginalsPath)
 	return err == nil && slices.ContainsFunc(fact.ParseOriginals(list.Content), func(o fact.Original) bool { return o.Name == runtime.Data && o.Absent() })

@@ -13,8 +13,8 @@ import (
 // crashLoop is how long a container must run before the kubelet resets its restart backoff.
 const crashLoop = 10 * time.Minute
 
-// restore adds the steps that restore the snapshot on all etcd members. No member stops until all
-// members have the data ready, and no member starts until all have stopped.
+// restore adds the steps that restore a snapshot on all etcd members. First, every member prepares
+// the restored data. Then all members stop. Only then do they start again with that data.
 func (g *Graph) restore() {
 	if len(g.Restores) == 0 {
 		return
@@ -50,7 +50,7 @@ func (g *Graph) restore() {
 	for _, m := range g.Restores {
 		if unit := units[m.Name]; unit != nil {
 			g.wait(unit.Step.ID(), stopped...)
-			if unit.Change.Changes() { // the restore stops the unit, whatever its state is now
+			if unit.Change.Changes() { // the restore stops etcd, so the unit's current state is not the reason for this start
 				unit.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "starts with the backup's data"}}
 			}
 		}
@@ -64,16 +64,17 @@ func (g *Graph) restore() {
 	g.insert(slices.Concat(items, g.lostNodes(), g.restartWorkloads()))
 }
 
-// restartControlPlane restarts the control plane so that it drops its cached objects.
+// restartControlPlane restarts the control-plane pods after a restore, so that they drop their
+// cached objects.
 //
-// A restore marks all earlier revisions as compacted, so every client lists its objects again. But
-// a restored object has its old resourceVersion, and these components keep the cached object with
-// the higher version (the names refer to the Kubernetes source):
+// A restore marks all earlier etcd revisions as compacted, so every client lists its objects again.
+// But a restored object has an older resourceVersion than the cached one, and some components keep
+// the object with the higher version. The names in parentheses refer to the Kubernetes source:
 //   - API servers, for quotas (quotaAccessor.checkCache)
 //   - controller managers, for volumes and claims (storeObjectUpdate)
 //   - schedulers, for volumes and claims (AssumeCache)
 //
-// Kubelets and kube-proxy do not compare versions.
+// Kubelets and kube-proxy need no restart, because they do not compare versions.
 func (g *Graph) restartControlPlane(served bool) {
 	for _, item := range g.Items {
 		pod, ok := item.Step.Resource.(resource.StaticPod)
@@ -82,7 +83,7 @@ func (g *Graph) restartControlPlane(served bool) {
 		}
 		found, err := g.Observed.Facts(item.Step.Host).Pod(pod.Name)
 		if err != nil || !found.Running || !served && found.Attempt > 0 && found.Age < crashLoop {
-			continue // a pod that crash-loops without etcd has nothing cached
+			continue // a pod that is stopped, or crash-looping because etcd is down, has no cache to drop
 		}
 		item.Change.Action, item.Change.Evidence = resource.Restart, strconv.Itoa(found.PID)
 		item.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "restart: its cache has newer object versions than the restored etcd, and it would keep using them"}}
@@ -112,9 +113,10 @@ func (g *Graph) lostNodes() []model.Item {
 	return items
 }
 
-// restartWorkloads returns the step that restarts workloads. After a restore, pods mount the CA
-// bundle from the backup before the controller manager publishes the current bundle. Without a
-// restart they would keep the old bundle.
+// restartWorkloads returns the step that restarts workloads, if the restored backup does not trust
+// the current CA. After such a restore, pods first mount the backup's old CA bundle, and the
+// controller manager publishes the current bundle only later. Without a restart, the pods would
+// keep the old bundle.
 func (g *Graph) restartWorkloads() []model.Item {
 	if !g.BackupLacksCA {
 		return nil

@@ -1,5 +1,6 @@
-// Package order adds the dependencies that follow from the observed state, and the steps that they
-// require. Rules lists the ordering rules, and phases.go lists the phases of an apply.
+// Package order adds the dependencies between steps that depend on the cluster's current state,
+// such as the order of an upgrade. It also adds related steps, such as connectivity checks. Rules
+// lists the ordering rules, and phases.go lists the phases of an apply.
 package order
 
 import (
@@ -46,7 +47,8 @@ func Rules() []Rule {
 		{"copy-keys", "no host uses a key before the control-plane nodes have a copy of it", (*Graph).copyKeysFirst},
 		{"forget-ca", "an old CA is deleted only after no host uses it", (*Graph).removeOldCALast},
 		{"step-before", "the phase that a step block's `before` names waits for that step block", (*Graph).stepsBeforePhases},
-		// AddSnapshot applies this rule, once it is known which changes are postponed.
+		// Arrange does not run this rule. AddSnapshot applies it later, when it is known which
+		// changes are postponed to another apply.
 		{"snapshot-first", "a snapshot of etcd is taken before an upgrade, a rotation or a change of members", nil},
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// AddSnapshot inserts a snapshot of etcd, and makes risky changes wait for it. The snapshot's own
-// dependencies don't wait.
+// AddSnapshot inserts the step that takes an etcd snapshot, and makes risky changes wait for it.
+// Changes that the snapshot itself depends on don't wait, because that would be a cycle.
 func (g *Graph) AddSnapshot(snapshot model.Item) {
 	g.rule = ruleNamed("snapshot-first")
 	prerequisites := g.dependencies().Reachable(snapshot.Step.After)

@@ -14,9 +14,9 @@ import (
 // UpgradePhases wait for the components of the two previous phases, and so indirectly for all
 // earlier phases.
 //
-// On a new control-plane node, the kubelet is installed before the API server that it runs. On a
-// running node the order is reversed, and the API server's health check does not wait for the
-// kubelet.
+// On a new control-plane node, the kubelet is installed before the API server, because the kubelet
+// runs it. On a running node, the API server is upgraded before the kubelet. The API server's
+// health check must then not wait for the kubelet, so that dependency is removed.
 func (g *Graph) upgradeInOrder() {
 	if !g.Upgrading {
 		return
@@ -77,7 +77,8 @@ func (g *Graph) prepareUpgrade() {
 	g.follow(model.StepsOf(g.Items, g.isAPIServer), slices.Concat(runtimes, images))
 }
 
-// upgradeBalancers updates load balancers before the API servers that they must drain.
+// upgradeBalancers updates load balancers before the API servers are upgraded. It applies only to
+// load balancers that kinstall reconfigures to drain each API server.
 func (g *Graph) upgradeBalancers() {
 	balancer, balanced := component.BalancerOf(g.Plan.Inventory)
 	if !g.Upgrading || !balanced || balancer.Asks(g.Plan.Inventory) {
@@ -89,10 +90,10 @@ func (g *Graph) upgradeBalancers() {
 	for _, item := range g.Items {
 		switch {
 		case !g.isAPIServer(item):
-		case !model.ControlPlaneRuns(g.Observed, item.Step.Host): // a balancer may be waiting for this new API server
+		case !model.ControlPlaneRuns(g.Observed, item.Step.Host): // a new API server must not wait, because a balancer's health check may need it
 		case item.Change.Action == resource.Verify:
-			// An interrupted apply left this server drained. The balancers add it back only
-			// after it passes its health check.
+			// An interrupted apply left this API server drained. Updating a balancer would add the
+			// server back, so the balancers wait until the server has passed its health check.
 			g.follow(balancers, []model.StepID{item.Step.ID()})
 		default:
 			g.wait(item.Step.ID(), balancers...)
@@ -100,8 +101,8 @@ func (g *Graph) upgradeBalancers() {
 	}
 }
 
-// planned returns the plan's steps for these resources on these hosts. It includes unreachable
-// hosts, so that steps which depend on them don't start.
+// planned returns the plan's steps for the given resources on the given hosts. Steps on unreachable
+// hosts are included. They never finish, so a step that waits for them does not start.
 func (g *Graph) planned(hosts []*inventory.Host, ids ...resource.ID) []model.StepID {
 	var all []model.StepID
 	for _, h := range hosts {

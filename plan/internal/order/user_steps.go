@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// commandsOneAtATime runs a user step's `run` command on one host at a time, so that a failure
-// stops the step before it reaches the next host.
+// commandsOneAtATime makes the `run` command of a `step` block run on one host at a time. If the
+// command fails, it then does not run on the remaining hosts.
 func (g *Graph) commandsOneAtATime() {
 	last := map[resource.ID][]model.StepID{}
 	for _, item := range g.Items {
@@ -22,8 +22,8 @@ func (g *Graph) commandsOneAtATime() {
 	}
 }
 
-// startedBeforeStopped starts a user's unit on its new hosts before the unit is stopped on its old
-// hosts.
+// startedBeforeStopped orders the move of a `step` block to other hosts. The block's unit starts on
+// the new hosts before it stops on the old hosts.
 func (g *Graph) startedBeforeStopped() {
 	for _, s := range g.Plan.Inventory.Steps {
 		its := func(item model.Item) bool {
@@ -33,7 +33,8 @@ func (g *Graph) startedBeforeStopped() {
 	}
 }
 
-// changesOf returns the changes of a user step, by host and as one list.
+// changesOf returns the steps of a `step` block that change something. It returns them twice:
+// grouped by host, and as one list.
 func (g *Graph) changesOf(s *inventory.UserStep) (own map[string][]model.StepID, all []model.StepID) {
 	own = map[string][]model.StepID{}
 	for _, item := range g.Items {
@@ -44,9 +45,9 @@ func (g *Graph) changesOf(s *inventory.UserStep) (own map[string][]model.StepID,
 	return own, all
 }
 
-// stepsAfterPhases orders the user steps that have an `after` attribute. Such a step waits for the
-// named phase and all earlier phases: for their changes on the step's own host, and for their
-// health checks. It does not wait for the Ready checks of other nodes.
+// stepsAfterPhases orders the `step` blocks that have an `after` attribute. On each host, such a
+// block waits for that host's changes in the named phase and all earlier phases. It also waits for
+// the health checks of those phases, except the checks that other nodes are Ready.
 func (g *Graph) stepsAfterPhases() {
 	for _, s := range g.Plan.Inventory.Steps {
 		if s.After == "" {
@@ -62,17 +63,20 @@ func (g *Graph) stepsAfterPhases() {
 				g.follow(own[gate.Host], id)
 			case isGate:
 				g.follow(all, id)
-			case !model.IsPart(item, g.Observed.Facts(item.Step.Host)): // a service's file may be written later, in the service's rolling update
+			case !model.IsPart(item, g.Observed.Facts(item.Step.Host)): // don't wait for a service's file, because the service's rolling update may write it in a later phase
 				g.follow(own[item.Step.Host], id)
 			}
 		}
 	}
 }
 
-// stepsBeforePhases orders the user steps that have a `before` attribute. The named phase and all
-// later phases wait for such a step. This applies to changes on the step's hosts and to Kubernetes
-// objects. The step's own dependencies, such as its file's directory, don't wait. To find these
-// dependencies, the rule needs all other edges to be in the graph.
+// stepsBeforePhases orders the `step` blocks that have a `before` attribute. Changes in the named
+// phase and in all later phases wait for such a block, if they are on the block's hosts or apply
+// Kubernetes objects.
+//
+// Steps that the block itself depends on, such as its file's directory, don't wait, because that
+// would be a cycle. To find those steps, this rule must run after the other rules have added their
+// dependencies.
 func (g *Graph) stepsBeforePhases() {
 	for _, s := range component.StepsInOrder(g.Plan.Inventory) {
 		if s.Before == "" {
@@ -94,7 +98,8 @@ func (g *Graph) stepsBeforePhases() {
 	}
 }
 
-// span returns the positions of the first and last phase that an inventory refers to by this name.
+// span returns the indices of the first and the last phase with the given name. Several consecutive
+// phases can share the name that `before` and `after` use.
 func (g *Graph) span(name string) (first, last int) {
 	first = slices.IndexFunc(g.Phases(), func(p *Phase) bool { return p.name == name })
 	for last = first; g.Phases()[last+1].name == name; {

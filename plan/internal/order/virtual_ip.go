@@ -8,8 +8,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// virtualIPFirst keeps the hosts of a running cluster on their current endpoint until the virtual IP
-// is up and every API server's certificate includes it.
+// virtualIPFirst orders the introduction of a virtual IP in a running cluster. Hosts keep using
+// their current API endpoint until the virtual IP is up and every API server's certificate includes
+// it.
 func (g *Graph) virtualIPFirst() {
 	if !g.AddsVirtualIP() {
 		return
@@ -63,7 +64,7 @@ func (g *Graph) virtualIPMovesOnce() {
 		switch has := slices.Contains(g.Observed.Facts(item.Step.Host).Host.Addresses, vip.String()); {
 		case leaves:
 			leaving = append(leaving, id)
-		case has: // also if keepalived was killed and left the address behind
+		case has: // the host has the virtual IP, possibly left behind by a killed keepalived
 			holding = append(holding, id)
 		case item.Change.Action == resource.Create:
 			coming = append(coming, id)
