@@ -61,14 +61,16 @@ func KeyToSignWith(inv *inventory.Inventory, a resource.Authority) string {
 	if !a.Encrypted {
 		return file
 	}
-	identity := "identity.age" // protected by the passphrase
+	identity := "identity.age" // the age identity file, which the passphrase protects
 	if e := inv.PKI.Encryption; e != nil && e.IdentityFile != "" {
 		identity = e.IdentityFile
 	}
 	return fmt.Sprintf("<(age --decrypt -i %s %s)", model.ShellWord(identity), file)
 }
 
-// LocalTime derives the local machine's time from a host's clock and its skew.
+// LocalTime returns the time on the local machine. Planning may not read a clock, so the time is
+// computed from a host's reported time and its known offset from the local clock. The second result
+// is false if no host reported its time.
 func LocalTime(p *model.Index, o model.Observed) (time.Time, bool) {
 	for _, name := range p.Hosts() {
 		if found, ok := o.Hosts[name]; ok && found.Err == nil && !found.Facts.Host.Time.IsZero() {

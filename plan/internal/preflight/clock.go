@@ -7,8 +7,9 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/model"
 )
 
-// CheckClocks reports hosts whose clock is skewed. If all hosts have about the same skew, it
-// reports the local machine's clock instead.
+// CheckClocks reports hosts whose clock differs too much from the local machine's clock. If all
+// hosts differ by about the same amount, the local clock is probably wrong, and CheckClocks reports
+// that instead.
 func CheckClocks(p *model.Index, observed model.Observed, unreachable map[string]error) []model.Problem {
 	limit := p.Inventory.Preparation.MaxClockSkew
 	if limit <= 0 {

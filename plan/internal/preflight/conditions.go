@@ -10,22 +10,23 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// HostCondition is a preflight check that runs a script on the host. It detects a state, typical of
-// previously used machines, in which a cluster would fail or cause damage.
+// HostCondition is a preflight check that runs a script on the host. It detects a configuration
+// that would make the cluster fail or cause damage. Such configurations are typical of machines
+// that were used before.
 type HostCondition struct {
 	Name string
 	// State and Remedy are the text for docs/reference/preflight.md: when the check fails, and how
 	// to fix the host.
 	State, Remedy string
-	on            component.Condition // nil: all hosts
+	on            component.Condition // the hosts to check; nil means all hosts
 	// Script is a script for the host's sh, which may use the functions of
 	// provision/probe/probe.sh. It must not change the host, must set its variables before using
 	// them, and must print nothing if the check passes. A script that begins with beforeInstall
 	// exits at once on an installed host.
 	Script string
 	args   func(*model.Index, inventory.Host) []string // arguments of the script
-	// evaluate turns the script's output into problems. It is nil if the check needs the output of
-	// several hosts.
+	// evaluate turns the script's output into problems. It is nil if a separate function, such as
+	// CheckConnectivity, evaluates the output of several hosts together.
 	evaluate func(p *model.Index, host inventory.Host, lines []string, facts fact.Host) []model.Problem
 	// If risk is true, a failed check is only a warning and does not block the apply.
 	risk bool
@@ -34,7 +35,7 @@ type HostCondition struct {
 // beforeInstall exits a script on hosts that kinstall has already configured.
 const beforeInstall = "installed && exit\n"
 
-// HostConditions returns all conditions in display order.
+// HostConditions returns all preflight checks that run a script, in display order.
 func HostConditions() []HostCondition {
 	return append(slices.Concat(leftovers(), overrides(), diskConditions(), dnsConditions(), iptablesConditions()), requiredPrograms(), Connectivity(), UFW(), serviceRoute(), mountedPaths())
 }
@@ -57,7 +58,8 @@ func ConditionQueries(p *model.Index, host inventory.Host) []fact.Query {
 	return queries
 }
 
-// CheckConditions returns a host's blocking problems or, if risk is true, its warnings.
+// CheckConditions evaluates the output of the preflight scripts on a host. It returns the warnings
+// if the risk argument is true, and otherwise the problems that block the apply.
 func CheckConditions(p *model.Index, host inventory.Host, o model.Observation, risk bool) []model.Problem {
 	var problems []model.Problem
 	for _, c := range HostConditions() {

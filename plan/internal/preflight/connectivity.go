@@ -15,7 +15,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// portNeed is a port that must be reachable on some hosts from other hosts.
+// portNeed describes a port that must be reachable. The at field selects the hosts that listen on
+// the port, and the from field selects the hosts that connect to it.
 type portNeed struct {
 	what     string
 	port     func(*inventory.Inventory) int
@@ -35,8 +36,8 @@ var portNeeds = append([]portNeed{
 	{"the kubelet", always(layout.KubeletPort), component.OnNodes, component.OnControlPlane},
 }, metricsPortNeeds()...)
 
-// dialsAPIServers matches hosts that connect directly to API servers: the load balancers or,
-// without one, all nodes.
+// dialsAPIServers selects the hosts that connect directly to API servers. These are the load
+// balancer's hosts, or all nodes if the cluster has no load balancer.
 func dialsAPIServers(inv *inventory.Inventory, h inventory.Host) bool {
 	b, ok := component.BalancerOf(inv)
 	return ok && b.On(inv, h) || !ok && h.IsNode()
@@ -48,9 +49,9 @@ func onSharedBalancer(inv *inventory.Inventory, h inventory.Host) bool {
 	return ok && !b.Local && b.On(inv, h)
 }
 
-// maxProbedPorts limits how many other hosts a host probes for each port. A host probes the hosts
-// that follow it in the inventory. A sample is enough, because hosts behind one firewall fail
-// together.
+// maxProbedPorts limits how many other hosts a host probes for each port. Each host probes the
+// hosts that follow it in the inventory. Probing all hosts is unnecessary, because a firewall
+// usually blocks all hosts behind it alike.
 const maxProbedPorts = 32
 
 // RemotePort is a port of another host.
@@ -83,8 +84,9 @@ func RemotePorts(p *model.Index, from inventory.Host) []RemotePort {
 	return ports
 }
 
-// Connectivity detects ports on other hosts that a firewall blocks. Nothing may be listening yet, so a
-// refused connection also counts as reachable: packets passed in both directions.
+// Connectivity returns the check for ports on other hosts that a firewall blocks. Before the
+// installation, nothing listens on these ports. A refused connection therefore counts as success,
+// because the refusal shows that packets pass in both directions.
 func Connectivity() HostCondition {
 	return HostCondition{
 		Name:   "reach",
@@ -120,8 +122,9 @@ if [ "$#" -gt 0 ]; then try 5 "$@"; fi # a busy host takes its time`,
 	}
 }
 
-// UFW returns the check that lists the traffic that ufw accepts. Its script prints one line if ufw
-// is enabled, and then a port (or "any") and a source network for each rule.
+// UFW returns the check that lists the traffic that the ufw firewall accepts. Its script prints
+// nothing if ufw is disabled. Otherwise it prints a header line, and then one line for each rule,
+// with the port (or "any") and the source network.
 func UFW() HostCondition {
 	return HostCondition{
 		Name:   "ufw",
@@ -155,8 +158,9 @@ func keepsPods(inv *inventory.Inventory, host inventory.Host, facts fact.Set) bo
 	})
 }
 
-// serviceRoute detects hosts that have no route to the Service network, because they have no
-// default route. A packet needs a route before it can be redirected to a Service's pods.
+// serviceRoute returns the check for hosts that have no route to the Service network, not even a
+// default route. The kernel rejects a packet without a route before kube-proxy's rules can redirect
+// it to a Service's pods.
 func serviceRoute() HostCondition {
 	return HostCondition{
 		Name:   "service-route",

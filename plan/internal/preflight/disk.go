@@ -103,8 +103,9 @@ func dataPlaces(inv *inventory.Inventory, host inventory.Host) []dataPlace {
 // device name before them may contain spaces.
 var tableLine = regexp.MustCompile(`\s([0-9]+)\s+[0-9]+\s+([0-9]+)\s+[0-9]+%\s+(/.*)$`)
 
-// judgePressure reads df's output for the kubelet's and the runtime's directory, first in KiB and
-// then in inodes.
+// judgePressure reports file systems whose free space or free inodes are below the kubelet's
+// eviction thresholds. It expects four lines of df output: the space of the kubelet's and the
+// runtime's directory, and then their inodes.
 func judgePressure(p *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 	if len(lines) != 4 {
 		return nil
@@ -139,8 +140,8 @@ func judgePressure(p *model.Index, host inventory.Host, lines []string, _ fact.H
 	return found
 }
 
-// judgeMounts checks the mount options in the script's output. Each line has the form "PLACE
-// OPTIONS MOUNTPOINT".
+// judgeMounts reports directories on a read-only file system, and directories for executables on a
+// noexec file system. Each line of the script's output has the form "DIRECTORY OPTIONS MOUNTPOINT".
 func judgeMounts(p *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 	var found []model.Problem
 	places := dataPlaces(p.Inventory, host)

@@ -22,7 +22,8 @@ func dnsConditions() []HostCondition {
 			on: func(inv *inventory.Inventory, h inventory.Host) bool {
 				return h.IsNode() && inv.DNS.Kind == component.DNSCoreDNS && len(inv.DNS.Upstreams) == 0
 			},
-			// Selects the same file as templates/etc/systemd/system/kubelet.service.
+			// The script selects the same resolv.conf file as the kubelet's unit does
+			// (templates/etc/systemd/system/kubelet.service).
 			Script: `f=/etc/resolv.conf
 if grep -qs '^nameserver 127.0.0.53' "$f"; then f=/run/systemd/resolve/resolv.conf; fi
 echo "$f"
@@ -46,8 +47,9 @@ timeout 5 getent ahostsv4 kinstall-asks-for-a-name-that-nobody-has | head -n 1`,
 	}
 }
 
-// endpointNamed checks for existing /etc/hosts lines that map the endpoint's name to another
-// address. A loopback address is accepted, because the API's listener also listens there.
+// endpointNamed returns the check for existing /etc/hosts lines that map the name of the cluster's
+// endpoint to another address. A loopback address is accepted, because the server behind the
+// endpoint also listens on loopback.
 func endpointNamed() HostCondition {
 	return HostCondition{
 		Name:   "endpoint",
@@ -79,8 +81,8 @@ done`,
 	}
 }
 
-// judgeResolver checks the DNS servers in the resolv.conf that pods inherit. The first line is that
-// file's path.
+// judgeResolver reports a resolv.conf that pods can't use, because it lists a loopback DNS server
+// or no server. The script's output is the file's path, followed by its nameserver lines.
 func judgeResolver(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 	const hint = "in the inventory, list DNS servers that pods can reach, such as the upstream servers of the local one:\ndns {\n  upstreams = [\"ADDRESS\"]\n}"
 	for _, line := range lines[1:] {

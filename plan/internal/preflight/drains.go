@@ -13,8 +13,8 @@ import (
 const maxBarePods = 5
 
 // CheckDrains reports pods that a drain would delete permanently, because no controller recreates
-// them. A node is drained because of its state in the inventory, or for a minor upgrade of its
-// kubelet.
+// them. The plan drains a node if the inventory sets its state to drained, or if its kubelet gets a
+// minor upgrade.
 func CheckDrains(p *model.Index, observed model.Observed) []model.Problem {
 	var problems []model.Problem
 	for _, node := range drained(p, observed) {

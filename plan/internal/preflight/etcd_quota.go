@@ -13,8 +13,8 @@ import (
 // defaultQuota is etcd's default limit on the database size, in bytes.
 const defaultQuota = 2 << 30
 
-// CheckEtcdSpace reports an etcd that rejects writes because its database has reached the quota. A
-// plan that raises the quota fixes that, so it is allowed.
+// CheckEtcdSpace reports a problem if etcd rejects writes because its database has reached the
+// quota. It reports nothing if the plan raises the quota, because that change fixes the problem.
 func CheckEtcdSpace(p *model.Index, observed model.Observed) []model.Problem {
 	found, err := observed.Cluster.EtcdMembers()
 	if err != nil || !found.Full || raisesQuota(p, observed) {

@@ -20,9 +20,9 @@ func CheckHostname(inv *inventory.Inventory, host inventory.Host, o model.Observ
 		Hint: fmt.Sprintf("check the address; if it is correct, set `hostname = %q` in the host block, or rename the machine with `set_hostname = true` in the `preparation` block", found)}}
 }
 
-// sameMachine reports whether two hostnames are equal. It ignores case, and a domain suffix that
-// only one of the names has. Kubelets register under the host block's name, regardless of the
-// hostname.
+// sameMachine reports whether two hostnames name the same machine. It ignores case, and a domain
+// suffix that only one of the names has. An exact match is unnecessary, because a kubelet registers
+// under the host's name in the inventory and not under its hostname.
 func sameMachine(a, b string) bool {
 	if len(a) > len(b) {
 		a, b = b, a

@@ -14,16 +14,17 @@ import (
 type identity struct {
 	host      string
 	machineID string // "" if not known
-	hostKey   string // fingerprint; "" if not known
+	hostKey   string // the fingerprint of the SSH host key; "" if not known
 	addresses []string
 }
 
-// machineIDForm matches a valid machine-id(5). An image that was never booted has other content in
-// that file.
+// machineIDForm matches a valid ID in /etc/machine-id. In a disk image that was never booted, that
+// file has no valid ID yet.
 var machineIDForm = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
 func identityOf(o model.Observed, h inventory.Host) identity {
-	// A pinned fingerprint is known even if the host is unreachable.
+	// Start with the SSH fingerprint from the inventory, which is available even if the host is
+	// unreachable.
 	id := identity{host: h.Name, hostKey: strings.TrimRight(h.SSH.Fingerprint, "=")}
 	observation, ok := o.Hosts[h.Name]
 	if !ok {
@@ -42,9 +43,9 @@ func identityOf(o model.Observed, h inventory.Host) identity {
 	return id
 }
 
-// CheckIdentities reports inventory hosts that are, or look like, the same machine: two names for
-// one machine, and clones. Hosts that share an address and use different ports are compared like
-// any others.
+// CheckIdentities reports inventory hosts that have the same machine ID or SSH host key. Such hosts
+// are either one machine that is listed twice, or clones of one image. Hosts that are reached
+// through different ports of one address get no special treatment.
 func CheckIdentities(p *model.Index, observed model.Observed) []model.Problem {
 	var all []identity
 	for _, h := range p.Inventory.Hosts {
@@ -75,7 +76,8 @@ func CheckIdentities(p *model.Index, observed model.Observed) []model.Problem {
 	return problems
 }
 
-// sharing groups the hosts that have the same non-empty value, in inventory order.
+// sharing returns the groups of two or more hosts for which the function argument returns the same
+// non-empty value. The groups are in inventory order.
 func sharing(all []identity, of func(identity) string) [][]identity {
 	groups := map[string][]identity{}
 	for _, i := range all {

@@ -17,8 +17,9 @@ import (
 // affected.
 var oldIPTables = regexp.MustCompile(`^iptables v1\.8\.[0-7] \(nf_tables\)`)
 
-// iptablesConditions returns the checks for a host's iptables that can't read kube-router's rules.
-// If kube-router already runs, refusing the plan would protect nothing, so the result is a warning.
+// iptablesConditions returns the checks for an iptables version that can't read kube-router's
+// rules. Before kube-router is installed, such a version blocks the apply. Afterwards it is only a
+// warning, because the rules already exist and blocking the apply would prevent nothing.
 func iptablesConditions() []HostCondition {
 	condition := func(name, state string, running bool) HostCondition {
 		return HostCondition{

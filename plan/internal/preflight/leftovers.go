@@ -75,7 +75,7 @@ grep -s -l -E ` + controlPlanePod + ` -- *`,
 			State:  "a control-plane node has another manifest in " + layout.ManifestDirectory + ", such as kube-vip's, and the kubelet runs that pod",
 			Remedy: "the plan names each file in a warning; move it out of that directory unless you need the pod",
 			on:     component.OnControlPlane,
-			// Like the pattern *, the kubelet skips names that begin with a dot.
+			// The shell pattern * skips file names that begin with a dot, as the kubelet does.
 			Script: `cd ` + layout.ManifestDirectory + ` || exit
 for f in *; do [ -f "$f" ] && ! grep -q -E ` + controlPlanePod + ` "./$f" && printf '%s\n' "$f"; done`,
 			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
@@ -169,8 +169,9 @@ func containers(count string) string {
 	return count + " containers"
 }
 
-// judgePolicies compares lines of the form FILE:"policyName":"NAME" with the planned kubelet
-// settings.
+// judgePolicies reports CPU and memory manager policies in an earlier kubelet's checkpoints that
+// differ from the planned kubelet settings. Each line of the script's output has the form
+// FILE:"policyName":"NAME".
 func judgePolicies(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 	var found []model.Problem
 	for _, line := range lines {

@@ -38,7 +38,8 @@ done`,
 	}
 }
 
-// judgeMountedPaths evaluates lines of the form BLOCK TYPE PATH FOUND.
+// judgeMountedPaths reports host paths of `mount` blocks that are missing or have the wrong type.
+// Each line of the script's output has the form "BLOCK EXPECTED-TYPE PATH FOUND-TYPE".
 func judgeMountedPaths(p *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 	var problems []model.Problem
 	for _, b := range component.ControlPlaneBlocks(p.Inventory) {
@@ -59,8 +60,10 @@ func judgeMountedPaths(p *model.Index, host inventory.Host, lines []string, _ fa
 	return problems
 }
 
-// createdBeforePods reports whether the plan creates a path without waiting for a phase, which may
-// need the pod. The kubelet retries the mount until the path exists.
+// createdBeforePods reports whether the plan creates a missing path early enough for a
+// control-plane pod to mount it. The kubelet retries the mount until the path exists. A `step`
+// block with an `after` attribute does not count, because the phase that it waits for may need the
+// pod.
 func createdBeforePods(p *model.Index, host inventory.Host, kind, path string) bool {
 	want, creatable := map[string]fact.OriginalKind{inventory.MountDirectory: fact.OriginalDirectory, inventory.MountFile: fact.OriginalFile}[kind]
 	for _, s := range p.ByHost[host.Name] {

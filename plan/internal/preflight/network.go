@@ -65,8 +65,8 @@ func onVXLAN(inv *inventory.Inventory, h inventory.Host) bool {
 	return h.RunsContainers() && inv.Network.Kind == inventory.NetworkFlannel && inv.Network.Backend == inventory.FlannelVXLAN
 }
 
-// CheckKernel reports missing kernel modules. A host without a module list is assumed to have all
-// of them.
+// CheckKernel reports required kernel modules that a host lacks. If a host has no list of its
+// kernel modules, all modules are assumed to be available.
 func CheckKernel(inv *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
 	var problems []model.Problem
 	kmod := resource.Package{Name: "kmod"}
@@ -110,8 +110,8 @@ func checkUDPPorts(inv *inventory.Inventory, host inventory.Host, o model.Observ
 	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("UDP port %d, which flannel needs, is taken by %s", vxlanPort, process), Hint: hint}}
 }
 
-// CheckLink reports nodes that are reachable only through a router, if the network routes pod
-// traffic directly to the nodes. The router would have no route to the pods.
+// CheckLink reports nodes that a host can reach only through a router. That is a problem for pod
+// networks without tunnels, because the router has no routes to pod addresses.
 func CheckLink(p *model.Index, host inventory.Host, o model.Observation) []model.Problem {
 	inv := p.Inventory
 	if !host.RunsContainers() || !inv.Network.Direct() {
@@ -132,7 +132,7 @@ func CheckLink(p *model.Index, host inventory.Host, o model.Observation) []model
 			}
 		}
 		if !link.IsValid() {
-			continue // not observed, or the host has no network of this IP family
+			continue // the host's networks are unknown, or none has this IP family
 		}
 		for _, node := range p.OutsideOf(link) {
 			address := model.AddressLike(node, own)
@@ -170,10 +170,13 @@ func CheckMTU(inv *inventory.Inventory, host inventory.Host, o model.Observation
 	return []model.Problem{{Host: host.Name, Summary: text, Hint: fmt.Sprintf("set `mtu = %d` in the network block", found-inv.Overhead())}}
 }
 
-// PathPeers returns the hosts that a host probes with large packets. These are the next host in
-// name order (all hosts form a ring) and the first control-plane node other than the host itself.
-// Probing all pairs would cost too much, and hosts behind one router fail together. Tunnels with a
-// separate address take another path, which is not checked.
+// PathPeers returns the hosts to which a host sends large packets, to test the path MTU. These are
+// the next host in name order, wrapping around at the end, and the first control-plane node other
+// than the host itself. Testing all pairs would take too long, and hosts behind one router have the
+// same path MTU.
+//
+// The result is nil if the host's tunnels have a separate address, because tunnel traffic then
+// takes another path.
 func PathPeers(p *model.Index, host inventory.Host) []inventory.Host {
 	if !component.OnBridged(p.Inventory, host) || component.OnOpenVSwitch(p.Inventory, host) && host.TunnelAddress.IsValid() {
 		return nil
@@ -223,9 +226,10 @@ func checkPath(p *model.Index, host inventory.Host, o model.Observation) []model
 	return problems
 }
 
-// checkAddresses runs before the first apply. It reports pod and Service addresses that are already
-// used by another interface (a VPN, libvirt, an older cluster) or by a route. A route to a larger,
-// enclosing network is harmless, because the more specific route wins.
+// checkAddresses reports pod and Service addresses that a host already uses for an interface or a
+// route, for example for a VPN, libvirt or an older cluster. It checks only hosts that are not
+// installed yet. A route to a larger network that contains these addresses is harmless, because the
+// more specific route wins.
 func checkAddresses(p *model.Index, host inventory.Host, o model.Observation) []model.Problem {
 	if len(o.Facts.Host.State.Resources) > 0 || !host.RunsContainers() {
 		return nil
@@ -238,7 +242,7 @@ func checkAddresses(p *model.Index, host inventory.Host, o model.Observation) []
 	if p.Inventory.Kubernetes() {
 		networks = append(networks, network{"the service network", "cluster.service_cidr", p.Inventory.Cluster.ServiceCIDR})
 	}
-	// Addresses and routes that match the plan are no conflict.
+	// An existing bridge address or route is no conflict if the plan would create the same one.
 	bridge := ""
 	if row, ok := p.AddressRow(host.Name); ok {
 		bridge = row.Bridge
@@ -247,7 +251,7 @@ func checkAddresses(p *model.Index, host inventory.Host, o model.Observation) []
 	devices := map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(o.Facts.Host.Interfaces)) {
 		if name == resource.DockerBridge && component.OnDocker(p.Inventory, host) {
-			devices[name] = true // an existing Docker's docker0 will be recreated
+			devices[name] = true // ignore docker0, because the apply recreates it
 			continue
 		}
 		for _, text := range o.Facts.Host.Interfaces[name] {
@@ -268,7 +272,7 @@ func checkAddresses(p *model.Index, host inventory.Host, o model.Observation) []
 	for _, route := range o.Facts.Host.Routes {
 		destination, err := netip.ParsePrefix(route.Destination)
 		if err != nil || devices[route.Device] || destination == p.Inventory.Cluster.ServiceCIDR && route.Via == "" {
-			continue // a host without a default route needs the Service route, see serviceRoute
+			continue // skip, among others, the route to the Service network that serviceRoute asks users to add
 		}
 		planned, known := p.Subnets[route.Destination]
 		if known && (planned.Host == host.Name || planned.Address == route.Via) {
@@ -307,7 +311,7 @@ func checkOverrides(p *model.Index, host inventory.Host, o model.Observation) []
 			}
 		}
 	}
-	if len(later[layout.SysctlMinimumFile]) == 0 { // this file is read first, so nothing overrides layout.SysctlFile either
+	if len(later[layout.SysctlMinimumFile]) == 0 { // no file sorts after the first of kinstall's two files, so neither is overridden
 		return nil
 	}
 	var problems []model.Problem

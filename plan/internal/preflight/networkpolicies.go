@@ -13,7 +13,7 @@ const maxNamespaces = 3
 func IdlePolicies(p *model.Index, observed model.Observed) []model.Problem {
 	found, err := observed.Cluster.NetworkPolicies()
 	if err != nil || found.Count == 0 || found.Enforced {
-		return nil // no policies, enforced, or unknown
+		return nil // no warning if the query failed, there are no policies, or they are enforced
 	}
 	policies, have := "policy", "has"
 	if found.Count > 1 {

@@ -12,7 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// IPv6Parameter exists unless the kernel was booted without IPv6.
+// IPv6Parameter is a kernel parameter that shows whether a host supports IPv6. It exists unless the
+// kernel was booted without IPv6.
 const IPv6Parameter = "net.ipv6.conf.all.disable_ipv6"
 
 // NginxQueries returns the queries that show whether a preinstalled nginx can start.
@@ -27,7 +28,8 @@ func NginxQueries(inv *inventory.Inventory, host inventory.Host) []fact.Query {
 	}
 }
 
-// siteListens matches a site's listen directives. The first group is set for IPv6.
+// siteListens matches the listen directives of an nginx site. The first capture group is the IPv6
+// address, if there is one, and the second is the port.
 var siteListens = regexp.MustCompile(`(?m)^\s*listen\s+(\[[^]\s]*\]:)?(\d+)\b`)
 
 // CheckNginxSite reports a default site that would keep a stopped, preinstalled nginx from

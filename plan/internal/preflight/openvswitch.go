@@ -22,7 +22,7 @@ func CheckOpenVSwitch(inv *inventory.Inventory, host inventory.Host, o model.Obs
 	for _, name := range component.OpenVSwitchModules(n) {
 		found, err := o.Facts.Module(name)
 		if err != nil || found.Exists || found.Value != "" {
-			continue // the module's own step reports a missing observation
+			continue // the module is available, or the query failed and the step that loads the module reports that
 		}
 		hint := fmt.Sprintf("set `datapath = %q` in the network block and give each host a tunnel_address, or boot a kernel that has the module", inventory.DatapathUserspace)
 		if component.InUserspace(inv) {
@@ -49,7 +49,7 @@ func CheckOpenVSwitch(inv *inventory.Inventory, host inventory.Host, o model.Obs
 		return problems
 	}
 	tun, err := o.Facts.File(layout.TunDevice)
-	if module, noModule := o.Facts.Module("tun"); err == nil && !tun.Exists && noModule == nil && module.Exists { // if the module is not loaded yet, loading it creates the device
+	if module, noModule := o.Facts.Module("tun"); err == nil && !tun.Exists && noModule == nil && module.Exists { // report a missing device only if the tun module is loaded, because loading it creates the device
 		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has no %s, which datapath = %q needs", layout.TunDevice, n.Datapath), Hint: "load the tun module; in a container, bind-mount the device"})
 	}
 	if _, there := links[n.Interface]; len(links) > 0 && !there {

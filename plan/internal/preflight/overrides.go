@@ -75,9 +75,10 @@ grep -s -H -E "^[[:blank:]]*install[[:blank:]]+($names)[[:blank:]]+(/usr)?/bin/(
 			State:  "the host's firewall drops forwarded packets, including pod traffic, and rules in other tables can't override that; typical causes are nftables.conf templates and iptables-legacy rules left by Docker",
 			Remedy: "allow forwarding for the pod network; the plan prints the command",
 			on:     component.OnBridged,
-			// kinstall's own rules are in the iptables FORWARD chain. A chain that accepts more
-			// than replies and pings may accept pod traffic, so it is not reported. On a running
-			// cluster, the pod checks show whether pods are reachable.
+			// The script looks for chains that drop forwarded packets by default. It skips the
+			// iptables FORWARD chain, because kinstall adds its own rules there. It also skips a
+			// chain that accepts more than replies and pings, because that chain may accept pod
+			// traffic. On a running cluster, the network check pods test connectivity instead.
 			Script: beforeInstall + `own=nft
 case $(iptables -V) in *legacy*) own=legacy ;; esac
 nft list chains | while read -r kind a b rest; do
@@ -132,8 +133,9 @@ func unitsWritten(p *model.Index, host inventory.Host) []string {
 	return units
 }
 
-// judgeDropIns checks the script's output: the paths of all drop-ins, followed by their overriding
-// lines as PATH:LINE. If two drop-ins have the same name, systemd reads only the file in /etc.
+// judgeDropIns reports systemd drop-ins that override kinstall's units. The script's output lists
+// the paths of all drop-ins, followed by their overriding lines as PATH:LINE. A drop-in is ignored
+// if /etc has a file of the same name, because systemd then reads only the file in /etc.
 func judgeDropIns(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 	var found []model.Problem
 	said := map[string]bool{}
@@ -147,7 +149,7 @@ func judgeDropIns(_ *model.Index, host inventory.Host, lines []string, _ fact.Ho
 		said[file] = true
 		setting, _, _ := strings.Cut(strings.TrimSpace(what), "=")
 		commands := "mv " + model.ShellWord(file) + " " + model.ShellWord(file+".disabled")
-		if !strings.HasPrefix(file, "/etc/") { // a package upgrade would bring a renamed file back
+		if !strings.HasPrefix(file, "/etc/") { // mask the file instead of renaming it, because a package upgrade would reinstall it
 			commands = "mkdir -p " + path.Dir(mask) + " && ln -s /dev/null " + model.ShellWord(mask)
 		}
 		found = append(found, model.Problem{

@@ -11,9 +11,10 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// CheckPorts reports required ports that another process uses. Before the first apply it checks all
-// ports. Later it checks only the load balancer's ports, which the inventory can change: a balancer
-// that can't bind a new port silently keeps its old configuration.
+// CheckPorts reports required ports that another process uses. Before the first apply, it checks
+// all ports. On an installed host, it checks only the ports that the inventory can change: those of
+// the load balancer and of exposed metrics. A load balancer that can't bind a new port would
+// silently keep its old configuration.
 func CheckPorts(inv *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
 	balancing := map[int]string{}
 	balancerPorts(balancing, inv, host)
@@ -55,8 +56,8 @@ func CheckPorts(inv *inventory.Inventory, host inventory.Host, o model.Observati
 // names to 15 characters.
 var clusterPrograms = []string{"etcd", "kubelet", "kube-apiserver", "kube-controller", "kube-scheduler"}
 
-// StopCluster stops a cluster's components. Stopping the kubelet alone leaves its containers
-// running.
+// StopCluster is the shell command, for hints, that stops a cluster's components. It also kills the
+// containers, because stopping the kubelet leaves them running.
 const StopCluster = "systemctl stop kubelet etcd; ctr -n k8s.io tasks ls -q | xargs -r -n 1 ctr -n k8s.io tasks kill -s KILL"
 
 // componentPorts adds the ports of a host's components, except those of load balancers.

@@ -1,5 +1,6 @@
-// Package preflight checks the observed state before anything is changed. Each file holds one kind
-// of check. A check returns problems, which block an apply, or risks, which are warnings.
+// Package preflight checks the state of the hosts and the cluster before anything is changed. Each
+// file holds the checks for one topic. A check returns either problems, which block an apply, or
+// risks, which are only warnings.
 package preflight
 
 import (
@@ -25,7 +26,7 @@ var checks = []Check{
 	ByInventory(checkCgroups),
 }
 
-// ByInventory adapts a check that needs only the inventory.
+// ByInventory converts a function that takes the inventory, instead of the whole plan, to a Check.
 func ByInventory(check func(*inventory.Inventory, inventory.Host, model.Observation) []model.Problem) Check {
 	return func(p *model.Index, host inventory.Host, o model.Observation) []model.Problem {
 		return check(p.Inventory, host, o)

@@ -11,13 +11,13 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// ProgramSet lists required programs, separated by spaces, and the package that provides them in each
-// family of distributions.
+// ProgramSet lists required programs that come from one package. Programs holds their names,
+// separated by spaces. Debian and RHEL hold the package's name in those distribution families.
 type ProgramSet struct{ Programs, Debian, RHEL string }
 
-// RequiredPrograms lists the programs that kinstall's scripts call and that kinstall does not
-// install. Installing them would come too late: kinstall needs them to read the host's state, and to
-// unpack the packages of an air-gapped bundle.
+// RequiredPrograms lists the programs that must already be installed on a host, because kinstall's
+// scripts call them. kinstall can't install them itself: it needs them earlier, to read the host's
+// state and to unpack the packages of an air-gapped bundle.
 var RequiredPrograms = []ProgramSet{
 	{"awk", "mawk", "gawk"},
 	{"base64 cat chmod chown cp cut date dd df env head id install ln ls mkdir mktemp mv od readlink rm rmdir sha256sum sleep sort stat sync tail timeout tr true uname uniq wc", "coreutils", "coreutils"},

@@ -21,9 +21,10 @@ func nextMinor(version string) string {
 	return fmt.Sprintf("%s.%d", major, n+1)
 }
 
-// CheckSkew compares the observed versions with the API servers' target version. No component may
-// be newer, and each may be older only by its allowed skew. Every step of the upgrade then
-// satisfies the Kubernetes version skew policy.
+// CheckSkew reports components whose current version does not allow an upgrade to the inventory's
+// version. No component may be newer than that version, and each may be older only by its allowed
+// number of minor versions. If the check passes, every step of the upgrade satisfies the Kubernetes
+// version skew policy.
 func CheckSkew(p *model.Index, o model.Observed) []model.Problem {
 	target := p.Inventory.Cluster.Version
 	minor := inventory.MinorOf(target)
@@ -99,8 +100,9 @@ func CheckLeftOut(p *model.Index, o model.Observed) []model.Problem {
 	return problems
 }
 
-// CheckRunningKubelets reports control-plane nodes whose kubelet is not running. The kubelet must
-// start the new API server before it is upgraded itself.
+// CheckRunningKubelets reports control-plane nodes whose kubelet is not running. An upgrade changes
+// the API server before the kubelet, so the old kubelet must be running to start the new API
+// server.
 func CheckRunningKubelets(p *model.Index, o model.Observed) []model.Problem {
 	target := p.Inventory.Cluster.Version
 	var problems []model.Problem
@@ -141,7 +143,8 @@ func CheckEtcdVersions(p *model.Index, o model.Observed) []model.Problem {
 	return problems
 }
 
-// CheckEtcdQuorum reports an etcd without a quorum, which could not serve an upgraded API server.
+// CheckEtcdQuorum reports a problem if etcd has no quorum, because an upgraded API server could
+// then not become ready.
 func CheckEtcdQuorum(o model.Observed) []model.Problem {
 	members, err := o.Cluster.EtcdMembers()
 	if err != nil || members.Quorum {
@@ -150,7 +153,8 @@ func CheckEtcdQuorum(o model.Observed) []model.Problem {
 	return []model.Problem{{Host: model.Cluster, Summary: "etcd has no quorum", Hint: "repair etcd before an upgrade; check the logs of its members:\njournalctl -u " + layout.EtcdService}}
 }
 
-// upgradeNeeds is the disk space for the new binaries and images while the old ones are kept.
+// upgradeNeeds is the disk space, in bytes, that an upgrade needs to store the new binaries and
+// images beside the old ones.
 const upgradeNeeds = 1 << 30
 
 // CheckUpgradeDisk reports hosts without enough disk space for the new version beside the old one.

@@ -12,12 +12,12 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// CheckVirtualAddress reports a virtual IP that is outside the host's networks, or that is assigned
-// to an unrelated machine. The second check is skipped if a load balancer host may have the
-// address.
+// CheckVirtualAddress reports a virtual IP that is outside the host's networks, or that an
+// unrelated machine already uses. The second check is skipped if a load balancer host has the
+// address, or is unreachable and so might have it.
 //
-// A duplicate VRRP router ID on the link can't be detected here. A duplicate is harmless, because
-// the load balancer hosts exchange advertisements only with each other.
+// The check can't detect that another cluster on the link uses the same VRRP router ID. That is
+// harmless, because the load balancer hosts exchange advertisements only with each other.
 func CheckVirtualAddress(inv *inventory.Inventory, host inventory.Host, observed model.Observed, unreachable map[string]error) []model.Problem {
 	if !component.OnVirtualAddress(inv, host) {
 		return nil
@@ -41,7 +41,7 @@ func CheckVirtualAddress(inv *inventory.Inventory, host inventory.Host, observed
 	}
 	for _, hosts := range []map[string]model.Observation{observed.Hosts, observed.Leaving} {
 		for name, o := range hosts {
-			shares := slices.Contains(inv.LoadBalancer.Hosts, name) || o.Facts.Host.State.Resources[string(layout.UnitID(layout.KeepalivedUnit))] != nil // is or was a keepalived host
+			shares := slices.Contains(inv.LoadBalancer.Hosts, name) || o.Facts.Host.State.Resources[string(layout.UnitID(layout.KeepalivedUnit))] != nil // the host runs keepalived, or ran it before
 			if o.Err != nil || shares && slices.Contains(o.Facts.Host.Addresses, vip.String()) {
 				return nil
 			}
