@@ -13,13 +13,13 @@ import (
 // data.
 type Holder struct {
 	Host string
-	// Living is true if the node has an API server, even one that is down. A new API server reads
-	// the file when it starts.
+	// Living is true if the node already has an API server, even one that is down. It is false for
+	// a new node, whose API server reads the encryption configuration file at its first start.
 	Living bool
 	// Runs is true if the API server was started with the encryption configuration file, and so
 	// reloads it on a change.
 	Runs   bool
-	Exists bool // the file exists
+	Exists bool // the encryption configuration file exists
 	Ring   resource.Keyring
 	Seen   bool // the API server is known to have loaded the current file
 }
@@ -30,22 +30,23 @@ type keyStage string
 // The stages, in order.
 const (
 	StageRead    keyStage = "read"    // an API server gets all keys that it needs for reading
-	StageWrite   keyStage = "write"   // it writes with the desired keys
-	StageRewrite keyStage = "rewrite" // all objects of a resource are rewritten
-	StageDrop    keyStage = "drop"    // the other keys are removed
+	StageWrite   keyStage = "write"   // an API server starts to write with the desired keys
+	StageRewrite keyStage = "rewrite" // all stored objects of a resource, such as secrets, are rewritten with the desired key
+	StageDrop    keyStage = "drop"    // an API server loses all keys except the desired ones
 )
 
 // Change is one step of a key change.
 type Change struct {
 	Stage         keyStage
-	Host          string           // "" for StageRewrite
-	Before, After resource.Keyring // Before is nil if there is no file
+	Host          string           // the host whose file changes; "" for StageRewrite
+	Before, After resource.Keyring // the keys in the host's file; Before is nil if there is no file yet
 	Resource      string           // for StageRewrite: the resource whose objects are rewritten
 	// ForStored is set if the change adds a key that only stored objects need.
 	ForStored bool
 }
 
-// storedIn returns how a resource's objects are encrypted in etcd, or false if that is unknown.
+// storedIn is a function that returns how the objects of a resource, such as secrets, are encrypted
+// in etcd. Its second result is false if that is unknown.
 type storedIn func(resource string) (fact.Stored, bool)
 
 // Plan computes the changes that give API servers the desired keys. At every moment, every API
@@ -60,9 +61,9 @@ func Plan(holders []Holder, wanted resource.Keyring, stored storedIn) []Change {
 	return PlanReading(holders, wanted, nil, stored)
 }
 
-// PlanReading is like Plan, but inUse lists the keys that the stored data needs. The API servers
-// may lack these keys, for example after a restore. They keep these keys until the objects have
-// been rewritten.
+// PlanReading is like Plan, but takes the additional argument inUse, which lists the keys that the
+// data in etcd is encrypted with. The API servers may lack these keys, for example after a restore.
+// The plan gives them these keys until the objects have been rewritten.
 func PlanReading(holders []Holder, wanted, inUse resource.Keyring, stored storedIn) []Change {
 	p := keyPlanner{holders: slices.Clone(holders), wanted: wanted, stored: stored, extra: resource.Keyring{}}
 	for name, keys := range inUse {
@@ -78,7 +79,7 @@ func PlanReading(holders []Holder, wanted, inUse resource.Keyring, stored stored
 	p.stage(StageRead, p.readable)
 	p.stage(StageWrite, p.written)
 	p.rewrite()
-	if len(wanted) > 0 { // otherwise the file is removed once no API server uses it
+	if len(wanted) > 0 { // if encryption is being disabled, the whole file is deleted later instead
 		p.stage(StageDrop, func(name string, _ []resource.StorageKey) []resource.StorageKey { return wanted[name] })
 	}
 	return p.changes
@@ -88,13 +89,14 @@ func PlanReading(holders []Holder, wanted, inUse resource.Keyring, stored stored
 type keyPlanner struct {
 	holders []Holder
 	wanted  resource.Keyring
-	extra   resource.Keyring // keys that stored objects need and that are not desired
+	extra   resource.Keyring // keys that are needed to read stored objects, but that the inventory does not specify
 	stored  storedIn
-	names   []string // the names of all resources
+	names   []string // the names of all affected resources, such as "secrets"
 	changes []Change
 }
 
-// needed reports whether a running API server or a stored object has keys that are not wanted.
+// needed reports whether the keys must change. That is the case if an existing API server's keys
+// differ from the desired keys, or if stored objects need additional keys.
 func (p *keyPlanner) needed() bool {
 	p.names = append(p.wanted.Resources(), p.extra.Resources()...)
 	needed := len(p.extra) > 0
@@ -108,7 +110,7 @@ func (p *keyPlanner) needed() bool {
 		return false
 	}
 	for i, h := range p.holders {
-		if !h.Living || h.Runs && !h.Exists { // a new or missing file starts with the other servers' keys
+		if !h.Living || h.Runs && !h.Exists { // a new API server, or one whose file is missing, starts with the other servers' keys
 			p.holders[i].Ring = p.known()
 		}
 	}
@@ -118,7 +120,7 @@ func (p *keyPlanner) needed() bool {
 // known returns the keys that the existing API servers have.
 func (p *keyPlanner) known() resource.Keyring {
 	if !slices.ContainsFunc(p.holders, func(h Holder) bool { return h.Living }) {
-		return p.wanted // new machines never write unencrypted
+		return p.wanted // a new cluster starts with the desired keys, so it never writes unencrypted data
 	}
 	for _, h := range p.holders {
 		if h.Living && (h.Exists || !h.Runs) {
@@ -128,8 +130,9 @@ func (p *keyPlanner) known() resource.Keyring {
 	return resource.Keyring{}
 }
 
-// stage adds the changes of one stage. An API server gets a change if its keys differ in this
-// stage, or if it may not have loaded its file yet.
+// stage adds the changes of one stage. The keys function computes the keys that an API server needs
+// for a resource in this stage. A server gets a change if its current keys differ from those, or if
+// it may not have loaded its file yet.
 func (p *keyPlanner) stage(stage keyStage, keys func(name string, had []resource.StorageKey) []resource.StorageKey) {
 	for i := range p.holders {
 		h := &p.holders[i]
@@ -160,9 +163,10 @@ func (p *keyPlanner) stage(stage keyStage, keys func(name string, had []resource
 	}
 }
 
-// readable adds the keys that are needed to read etcd's current data and any data written before
-// the next stage. These are the API servers' current and future write keys. If some objects may not
-// use the desired key, every key of every API server may be needed.
+// readable returns an API server's keys for the read stage. It keeps the server's current keys, and
+// adds the desired key and the key with which each API server currently writes. If some stored
+// objects may not use the desired key, it adds all keys of all API servers, because those objects
+// could use any of them.
 func (p *keyPlanner) readable(name string, had []resource.StorageKey) []resource.StorageKey {
 	need := []resource.StorageKey{p.key(name)}
 	for _, h := range p.holders {
@@ -182,7 +186,8 @@ func (p *keyPlanner) readable(name string, had []resource.StorageKey) []resource
 	return ring
 }
 
-// written moves the desired key to the front, which makes it the write key.
+// written returns an API server's keys for the write stage. The desired key comes first, because an
+// API server writes with the first key.
 func (p *keyPlanner) written(name string, had []resource.StorageKey) []resource.StorageKey {
 	key := p.key(name)
 	ring := []resource.StorageKey{key}
@@ -194,7 +199,8 @@ func (p *keyPlanner) written(name string, had []resource.StorageKey) []resource.
 	return ring
 }
 
-// rewrite adds a rewrite for each resource whose objects may be encrypted with another key.
+// rewrite adds a StageRewrite change for each resource whose stored objects may be encrypted with a
+// key other than the desired one.
 func (p *keyPlanner) rewrite() {
 	for _, name := range p.names {
 		key := p.key(name)
@@ -231,7 +237,8 @@ func DescribeStored(found fact.Stored, known bool) string {
 // Encrypted reports whether an etcd value with this prefix is encrypted.
 func Encrypted(prefix string) bool { return strings.HasPrefix(prefix, fact.EncryptedPrefix) }
 
-// StoredUnder describes a prefix, for example "under secretbox key 2026-11".
+// StoredUnder describes the encryption of an etcd value that begins with the given prefix, for
+// example "under secretbox key 2026-11".
 func StoredUnder(prefix string) string {
 	rest, ok := strings.CutPrefix(prefix, fact.EncryptedPrefix)
 	if !ok {

@@ -67,7 +67,8 @@ func storedAs(first, last string) storedIn {
 
 func unknownStored(string) (fact.Stored, bool) { return fact.Stored{}, false }
 
-// The remaining stages are derived from the observed state, no matter when an apply was killed.
+// TestKeyStages checks that Plan derives the remaining stages from the API servers' files and
+// etcd's data, no matter when an earlier apply was killed.
 func TestKeyStages(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
@@ -258,15 +259,16 @@ func (w *keyWorld) apply(rt *rapid.T, dies int) bool {
 			s.Ring, s.Exists, s.Seen = nil, false, false
 			continue
 		}
-		s.Ring, s.Exists = w.wanted, true // needed if the plan had no stages
+		s.Ring, s.Exists = w.wanted, true // if the plan had no stages, nothing has written the file yet
 		w.reload(s)
 		s.Seen = true
 	}
 	return true
 }
 
-// For any desired keys and any interruption, every API server can always read all data in etcd. In
-// the end, all data uses the desired keys.
+// TestKeyChangesKeepDataReadable simulates random key changes and interrupted applies. Every API
+// server must always be able to read all data in etcd. After a complete apply, all data must use
+// the desired keys.
 func TestKeyChangesKeepDataReadable(t *testing.T) {
 	if seed := flag.Lookup("rapid.seed"); seed.Value.String() == seed.DefValue { // make test-changes sets another seed
 		if err := seed.Value.Set("1"); err != nil {

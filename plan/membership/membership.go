@@ -14,21 +14,21 @@ import (
 type Host struct {
 	Host    string
 	PeerURL string
-	Wanted  bool // it has the role `etcd`; otherwise its member is removed
-	Planned bool // it is in the plan and reachable, so it may be changed
-	LeftOut bool // -limit excludes it
-	Data    bool // it has a member's data
+	Wanted  bool // the host has the role `etcd`; if false, its member is removed
+	Planned bool // the host is in the plan and reachable, so kinstall may change it
+	LeftOut bool // -limit excludes the host
+	Data    bool // the host has an etcd data directory with a member's data
 	Whose   fact.EtcdData
-	Told    bool // the Whose field was read from the data; the data may still name no member
-	Runs    bool // its etcd.service is running or starting
-	// Elsewhere is the data directory that its etcd was last configured with, if that differs from
-	// the inventory's.
+	Told    bool // the data was read, so Whose is set; Whose may still identify no member
+	Runs    bool // the host's etcd.service is running or starting
+	// Elsewhere is the data directory in the host's current etcd configuration. It is set only if
+	// the inventory specifies another directory.
 	Elsewhere string
-	Directory string // where its data is, or will be, stored
+	Directory string // the data directory that the inventory specifies
 }
 
-// holds reports whether a host has a member's data. Data that could not be read is assumed to
-// belong to the member that is listed for the host.
+// holds reports whether a host has the data of the etcd member m. If the host has data that could
+// not be read, that data is assumed to belong to m.
 func (s Host) holds(m fact.EtcdMember) bool {
 	return s.Data && (!s.Told || s.Whose.MemberID == m.ID)
 }
@@ -38,10 +38,10 @@ type Action int
 
 // The actions.
 const (
-	ClearData     Action = iota // stop the unit and move another member's data aside
+	ClearData     Action = iota // stop etcd on the host, and move aside data that belongs to another member
 	RemoveMember                // remove the member from the list
 	AddLearner                  // add the member to the list as a learner
-	StartMember                 // start the member's unit with the member list as it is at that point
+	StartMember                 // start etcd on the host, with the member list that results from the earlier changes
 	PromoteMember               // promote the learner to a voting member
 )
 
@@ -52,7 +52,8 @@ type Change struct {
 	Entry  resource.EtcdEntry
 	List   resource.EtcdList // the member list just before this change
 	Reason resource.Reason
-	// Late is true if the change waits until no client needs the member any more.
+	// Late is true for the removal of a healthy member, which waits until no client uses the
+	// member.
 	Late bool
 }
 
@@ -62,23 +63,28 @@ type Problem struct {
 	Summary, Hint string
 }
 
-// MoveAside returns the command, for hints, that takes a member's data directory out of use.
-// It deletes nothing, and never moves the data into the directory of an earlier attempt.
+// MoveAside returns a shell command, for hints, that stops etcd and renames its data directory to
+// DIRECTORY.old. If that name exists from an earlier attempt, the older directory gets a numbered
+// suffix, so nothing is deleted.
 func MoveAside(directory string) string {
 	return fmt.Sprintf("systemctl stop etcd; mv -T --backup=numbered %[1]s %[1]s.old", directory)
 }
 
-// Plan computes the changes that make etcd's member list match the inventory, one at a time and in
-// an order that always keeps a quorum. If that is impossible, it returns problems and no changes.
+// Plan computes the changes that make etcd's member list match the inventory. The changes run one
+// at a time, in an order that always keeps a quorum. If there is no such order, Plan returns
+// problems and no changes.
 //
-// Members that can no longer work are removed first: each counts towards the quorum size, and etcd
-// adds no member while another member is down. Then new members join one at a time: each is added
-// as a learner, started, and promoted when it has caught up. Healthy members are removed last,
-// because clients rely on them until the clients have the new list. The leader is removed after all
-// other members.
+// Members that can no longer work are removed first. They still count towards the size of the
+// quorum, and etcd adds no member while another member is down.
 //
-// A member that is listed but has not finished joining continues from its current state, so an
-// interrupted apply resumes.
+// Then new members join one at a time. Each is added as a learner, started, and promoted when it
+// has caught up.
+//
+// Healthy members are removed last, because clients use them until the clients have the new list.
+// The leader is removed after all other members.
+//
+// If an interrupted apply has added a member that has not finished joining, Plan returns only that
+// member's remaining steps.
 func Plan(memberHosts []Host, found fact.EtcdMembers, etcdctl string) ([]Change, []Problem) {
 	c := memberPlanner{etcdctl: etcdctl, found: found, memberHosts: memberHosts, at: hostsOf(memberHosts, found)}
 	c.sort()
@@ -123,13 +129,13 @@ type memberPlanner struct {
 	etcdctl     string // the etcdctl command line, for hints
 	found       fact.EtcdMembers
 	memberHosts []Host
-	at          []int // the host of each listed member, -1 for none
+	at          []int // for each member in etcd's list, its index in memberHosts, or -1
 
-	dead     []int  // members that have lost their data, by index in the list
+	dead     []int  // members that have lost their data, as indices into found.Members
 	departed []int  // members to remove that are unhealthy or learners
 	leaving  []int  // members to remove that are healthy
-	begun    []int  // members that are listed but not started or not promoted
-	joining  []int  // hosts that are not listed
+	begun    []int  // members in etcd's list that are not yet started or not yet promoted
+	joining  []int  // hosts to add to etcd's list, as indices into memberHosts
 	live     []bool // whether each member is healthy, or will be once the plan has repaired it
 	reasons  map[int]string
 
@@ -142,7 +148,8 @@ func (c *memberPlanner) problem(host, summary, hint string) {
 	c.problems = append(c.problems, Problem{host, summary, hint})
 }
 
-// sort classifies each member and host.
+// sort decides what must happen to each etcd member and each host, and fills in the planner's
+// lists, such as dead and joining.
 func (c *memberPlanner) sort() {
 	c.reasons = map[int]string{}
 	c.live = make([]bool, len(c.found.Members))
@@ -197,7 +204,8 @@ func (c *memberPlanner) unknown(m fact.EtcdMember) {
 		fmt.Sprintf("add its host to the inventory: with the role `etcd` it stays, and without the role kinstall removes it safely. Or check that the other members are healthy, and remove it on one of them; etcd loses its vote, and it can't rejoin with its data:\n%s member remove %x", c.etcdctl, m.ID))
 }
 
-// stays classifies a listed member whose host has the etcd role.
+// stays handles a member in etcd's list whose host keeps the etcd role. It decides whether the
+// member is intact, must finish joining, or must be replaced because its data is lost.
 func (c *memberPlanner) stays(i int, m fact.EtcdMember, s Host) {
 	served := len(m.ClientURLs) > 0
 	moved := !slices.Contains(m.PeerURLs, s.PeerURL)
@@ -207,7 +215,7 @@ func (c *memberPlanner) stays(i int, m fact.EtcdMember, s Host) {
 			fmt.Sprintf("revert the address. Or, once the host has the new address, update it in etcd from another member; no data is lost:\n%s member update %x --peer-urls=%s", c.etcdctl, m.ID, s.PeerURL))
 	case !s.Planned:
 	case s.holds(m):
-		c.live[i] = m.Healthy || !s.Runs // a stopped member is started first
+		c.live[i] = m.Healthy || !s.Runs // a stopped member counts as healthy, because the plan starts it first
 		if m.Learner || !served && m.Name == "" {
 			c.begun = append(c.begun, i)
 		}
@@ -225,7 +233,8 @@ func (c *memberPlanner) stays(i int, m fact.EtcdMember, s Host) {
 	}
 }
 
-// others describes which member a host's data belongs to.
+// others returns a text, for messages, that describes data on a host that belongs to no member in
+// etcd's list.
 func (s Host) others() string {
 	if !s.Whose.Known() {
 		return "data without a write-ahead log that identifies its member"
@@ -233,8 +242,8 @@ func (s Host) others() string {
 	return fmt.Sprintf("the data of member %x, which is not in etcd's member list", s.Whose.MemberID)
 }
 
-// changes reports whether the member list must change. If it is already correct and some members
-// have not started yet, etcd is bootstrapping and nothing needs to change.
+// changes reports whether etcd's member list must change. It returns false if the list is correct
+// and members have only not finished starting, as during the first start of a cluster.
 func (c *memberPlanner) changes() bool {
 	if len(c.dead)+len(c.departed)+len(c.leaving)+len(c.joining) > 0 {
 		return true
@@ -242,7 +251,8 @@ func (c *memberPlanner) changes() bool {
 	return slices.ContainsFunc(c.begun, func(i int) bool { return c.found.Members[i].Learner || c.found.Members[i].Name == "" })
 }
 
-// order creates the changes in a safe order.
+// order builds the list of changes, in the order that Plan describes. It reports a problem if too
+// few members are healthy to keep a quorum.
 func (c *memberPlanner) order() {
 	voters, live := 0, 0
 	var away []string
@@ -288,7 +298,7 @@ func (c *memberPlanner) order() {
 			voters--
 		}
 	}
-	for _, i := range c.begun { // voting members first, because the quorum counts them
+	for _, i := range c.begun { // finish voting members before learners, because the quorum already counts voting members
 		if !c.found.Members[i].Learner {
 			c.join(c.memberHosts[c.at[i]], c.list[c.position(c.found.Members[i].ID)])
 			live++
@@ -344,8 +354,8 @@ func (c *memberPlanner) step(s Change) {
 	c.steps = append(c.steps, s)
 }
 
-// clear moves another member's data aside on a joining host, and stops any etcd process that could
-// still use the data.
+// clear adds a ClearData change for a joining host, if the host has old data or a running etcd. The
+// change stops etcd and moves the old data aside.
 func (c *memberPlanner) clear(s Host) {
 	text := "etcd is running without data"
 	if s.Data {
@@ -356,7 +366,8 @@ func (c *memberPlanner) clear(s Host) {
 	}
 }
 
-// join adds the remaining steps for a joining member. An entry without an ID is not listed yet.
+// join adds the changes that a host still needs to become a voting member: add as a learner, start,
+// and promote. If entry.ID is 0, the host is not yet in etcd's member list.
 func (c *memberPlanner) join(s Host, entry resource.EtcdEntry) {
 	listed := c.position(entry.ID)
 	fresh := entry.ID == 0
@@ -399,7 +410,8 @@ func entryOf(m fact.EtcdMember) resource.EtcdEntry {
 	return resource.EtcdEntry{ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, Learner: m.Learner}
 }
 
-// nameMembers lists members by name, or by address where they have none yet.
+// nameMembers returns a sorted, comma-separated list of etcd members. A member that has no name yet
+// is shown by its address.
 func nameMembers(members []fact.EtcdMember) string {
 	var names []string
 	for _, m := range members {

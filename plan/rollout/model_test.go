@@ -8,8 +8,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// world models the effect of a Machine's commands on members, in enough detail to check the
-// Machine's guarantees.
+// world simulates the services that a Machine updates. It executes the Machine's commands, and
+// tracks enough state to check the guarantees in the package comment.
 type world struct {
 	t       *rapid.T
 	m       *Machine
@@ -80,7 +80,7 @@ func TestRolloutGuarantees(t *testing.T) {
 			case !one.ended:
 				t.Fatalf("%s was told to have no end", name)
 			case one.touched && !one.recorded && !one.back:
-				// If only writing the record failed, the healthy change is kept.
+				// A change that passed its health check is kept, even if recording it failed.
 				if !one.seen {
 					t.Fatalf("%s was touched, and neither seen nor rolled back", name)
 				}
@@ -89,7 +89,8 @@ func TestRolloutGuarantees(t *testing.T) {
 	})
 }
 
-// program returns the name of a member's component. Members of the same component share one canary.
+// program returns the name of the component that a member runs. All members of one component share
+// one canary, even across groups.
 func (w *world) program(one *modelled) string {
 	if p := w.groups[one.Group].Program; p != "" {
 		return p
@@ -130,7 +131,8 @@ func (w *world) answer() {
 	w.take(w.m.Step(e))
 }
 
-// take checks commands against the guarantees, and queues the commands that need a response.
+// take checks that the Machine's commands violate no guarantee in the package comment. It queues
+// the commands that need a response.
 func (w *world) take(commands []Command) {
 	for _, c := range commands {
 		one := w.members[c.Member]
@@ -199,7 +201,8 @@ func (w *world) begins(one *modelled) {
 	}
 }
 
-// batches checks how many running members are being updated at the same time.
+// batches fails the test if more running members are being updated at the same time than their
+// group allows, or if a component has more than one canary.
 func (w *world) batches() {
 	under, canaries := map[string]int{}, map[string]int{}
 	for _, c := range w.outstanding {

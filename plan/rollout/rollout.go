@@ -1,15 +1,16 @@
 // Package rollout makes the decisions of a rolling update: which member is next, what is rolled
-// back, and what is recorded.
+// back, and what is recorded as done. A member is one instance of a service, such as the kubelet on
+// one host.
 //
-// It is a pure state machine: no goroutines, no clock, no I/O. A Machine receives an Event and
-// returns Commands. The driver executes the commands, in any order and concurrently, and reports
-// the result of each as an event. The same events always produce the same commands.
+// The package is a pure state machine: no goroutines, no clock, no I/O. A Machine receives an Event
+// and returns Commands. The caller executes the commands, in any order and concurrently, and
+// reports the result of each as an event. The same events always produce the same commands.
 //
-// The machine guarantees the following, whatever the driver reports:
+// The machine guarantees the following, whatever results the caller reports:
 //
-//   - A group never updates more running members at a time than its batch size allows. Across all
-//     groups of one program, only one member (the canary) is in progress until it has passed its
-//     health check.
+//   - A group never updates more running members at a time than Group.AtOnce allows.
+//   - The first running member of a program (the canary) is updated alone. Other running members,
+//     in all groups of that program, wait until it has passed its health check.
 //   - A running member is changed only after a check that the other members can take over.
 //   - Members that are down are updated first and all at once: there is no service to interrupt,
 //     and they may need each other. No running member is changed until these updates have ended.
@@ -28,12 +29,12 @@ import (
 // Group is a set of members that share a rolling update.
 type Group struct {
 	Name string
-	// Program names the component that several groups run, such as the kubelet on control-plane
-	// nodes and on workers. One canary is enough for all those groups. "" means that the group
-	// shares its program with no other.
+	// Program names a component that several groups run. For example, the kubelet has one group for
+	// control-plane nodes and one for workers. Such groups share one canary, the member that is
+	// updated first and alone. Program is "" if no other group runs the component.
 	Program string
-	// AtOnce is the number of running members that may be in progress at a time, once the canary
-	// has passed its health check. A value below 1 counts as 1.
+	// AtOnce is the number of running members that may be updated at the same time, after the first
+	// member has passed its health check. A value below 1 counts as 1.
 	AtOnce int
 }
 
@@ -46,25 +47,26 @@ type Member struct {
 	// Unchanged means that nothing is written or restarted. The member only gets its health check,
 	// and is rolled back if that fails.
 	Unchanged bool
-	// Inconclusive means that the member's checks can pass although the change is bad. Such a
-	// member can't be the canary. If its group has a member that can be the canary, it waits for
-	// that member.
+	// Inconclusive means that the member's health check can pass even if the change is bad. The
+	// member therefore can't serve as the canary, which tests the change for the other members. If
+	// its group has a member that can, this member waits until that one has passed.
 	Inconclusive bool
 }
 
 // EventKind is what happened to a member.
 type EventKind string
 
-// The events. All except Ready, Blocked and Stop report the result of a command.
+// The types of events. All except Ready, Blocked and Stop report the result of a command, and
+// Event.Err is set if the command failed.
 const (
 	Ready      EventKind = "ready"       // the member's dependencies are done
 	Blocked    EventKind = "blocked"     // the member's dependencies will never be done
-	Asked      EventKind = "asked"       // Err: the other members can't take over
-	Changed    EventKind = "changed"     // Err: the change failed
-	Seen       EventKind = "seen"        // Err: the health check failed
-	RolledBack EventKind = "rolled-back" // Err: the rollback or its health check failed
-	Recorded   EventKind = "recorded"    // Err: the member is healthy, but recording that failed
-	Stop       EventKind = "stop"        // names no member: start nothing further
+	Asked      EventKind = "asked"       // the result of Ask; an error means that the other members can't take over
+	Changed    EventKind = "changed"     // the result of Change
+	Seen       EventKind = "seen"        // the result of See; an error means that the health check failed
+	RolledBack EventKind = "rolled-back" // the result of RollBack; an error means that the rollback or its health check failed
+	Recorded   EventKind = "recorded"    // the result of Record; after an error, the member is healthy but its change is not recorded
+	Stop       EventKind = "stop"        // start no further updates; this event names no member
 )
 
 // Event is an input of a Machine.
@@ -72,7 +74,8 @@ type Event struct {
 	Kind   EventKind
 	Member string
 	Err    error
-	// Untouched means that the member is unchanged despite Err, so no rollback is needed.
+	// Untouched means that the command failed before it changed the member, so no rollback is
+	// needed.
 	Untouched bool
 }
 
@@ -91,11 +94,12 @@ const (
 	Skipped  CommandKind = "skipped"
 )
 
-// Command is an action that a Machine requests from its driver.
+// Command is an action that a Machine asks its caller to execute.
 type Command struct {
 	Kind   CommandKind
 	Member string
-	// Err is why the member failed or, for Skipped, the error that stopped its group.
+	// Err is the reason why the member failed. For a Skipped command, it is the error that stopped
+	// the member's group.
 	Err error
 	// Stands is the state in which a Failed member was left.
 	Stands Standing
@@ -130,7 +134,7 @@ type member struct {
 	Member
 	position int
 	phase    phase
-	cause    error // why it is rolled back
+	cause    error // the error that caused the member's rollback
 }
 
 type group struct {
@@ -140,11 +144,11 @@ type group struct {
 
 // program is the state that all groups of one component share.
 type program struct {
-	proven  bool  // a changed member has passed its health check
+	proven  bool  // the canary has passed its health check, so the other members may change
 	stopped error // the error after which no further member is changed
 }
 
-// Machine is the state of all groups. The zero value is not ready for use.
+// Machine holds the state of the rolling updates of all groups. Create one with New.
 type Machine struct {
 	groups  map[string]*group
 	members map[string]*member
@@ -153,8 +157,8 @@ type Machine struct {
 }
 
 // New returns a machine for the given members. Members that are ready at the same time start in the
-// given order. A group that is not listed changes one member at a time. New panics if a member name
-// occurs twice.
+// given order. If a member names a group that is missing from the groups argument, that group
+// changes one member at a time. New panics if a member name occurs twice.
 func New(groups []Group, members []Member) *Machine {
 	m := &Machine{groups: map[string]*group{}, members: map[string]*member{}}
 	programs := map[string]*program{}
@@ -227,8 +231,8 @@ func (m *Machine) Step(e Event) []Command {
 		fail(e.Err, Untouched)
 	case (e.Kind == Changed || e.Kind == Seen) && e.Err != nil:
 		one.cause = e.Err
-		// Stop now, not after the rollback, because other members of the batch are waiting to
-		// start.
+		// Stop the group before the rollback starts. Otherwise waiting members could begin the same
+		// bad change while the rollback runs.
 		m.groups[one.Group].program.stop(e.Err)
 		do(RollBack, rollingBack)
 	case e.Kind == Changed:
@@ -270,7 +274,8 @@ func (m *Machine) next() []Command {
 	return commands
 }
 
-// skipWaiting skips the waiting members of stopped groups.
+// skipWaiting returns a Skipped command for each waiting member whose group was stopped by a
+// failure or a Stop event.
 func (m *Machine) skipWaiting() []Command {
 	var commands []Command
 	for _, one := range m.order {
@@ -283,11 +288,12 @@ func (m *Machine) skipWaiting() []Command {
 	return commands
 }
 
-// begin starts as many of a group's waiting members as the rules allow.
+// begin starts the updates of as many of a group's waiting members as the guarantees in the package
+// comment allow.
 func (m *Machine) begin(g *group) []Command {
 	var commands []Command
-	down := 0             // down members that have not ended
-	serving, same := 0, 0 // running members in progress, in the group and in its program
+	down := 0             // the group's members that are down and whose update has not ended
+	serving, same := 0, 0 // running members that are being updated: in this group, and in all groups of its program
 	for _, one := range m.order {
 		own := one.Group == g.Name
 		switch {

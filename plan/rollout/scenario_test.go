@@ -9,14 +9,14 @@ import (
 	"github.com/cockroachdb/datadriven"
 )
 
-// TestScenarios drives a Machine with the scenarios in testdata/stories. A story begins with
+// TestScenarios drives a Machine with the scenarios in testdata/stories. A scenario begins with
 //
 //	members
 //	GROUP [at-once=N] [program=NAME]: MEMBER[=down|=unchanged|=inconclusive] …
 //
-// and continues with one event per block: KIND MEMBER… or KIND MEMBER=ERROR, with "_" for spaces.
-// The prefix "untouched:_" in ERROR sets Event.Untouched. The expected output is the machine's
-// commands.
+// Each further block sends one type of event, as "KIND MEMBER…" or "KIND MEMBER=ERROR". In ERROR,
+// "_" stands for a space, and the prefix "untouched:_" sets Event.Untouched. A block's expected
+// output lists the commands that the machine returns.
 func TestScenarios(t *testing.T) {
 	datadriven.Walk(t, "testdata/stories", func(t *testing.T, path string) {
 		var m *Machine
