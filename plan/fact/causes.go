@@ -16,8 +16,9 @@ const badValue = "the value of $1 is invalid: check args in the inventory"
 
 // causes are tried in order, so specific patterns come before generic ones.
 var causes = []cause{
-	// inotify(7) returns ENOSPC for the watch limit and EMFILE for the instance limit. These errors
-	// look like a full disk and too many open files.
+	// inotify(7) returns ENOSPC when the watch limit is reached, and EMFILE when the instance limit
+	// is reached. Their messages are "no space left on device" and "too many open files", so these
+	// patterns must come before the pattern for a full disk.
 	{regexp.MustCompile(`(?i)inotify[^\n]*no space left on device|failed to (?:add|allocate)[^\n]* watch[^\n]*no space left on device|inotify watch limit|max_user_watches`),
 		"the kernel's limit of inotify watches is reached: raise fs.inotify.max_user_watches"},
 	{regexp.MustCompile(`(?i)(?:inotify|fsnotify|allocate directory watch|create [a-z ]*watcher)[^\n]*too many open files|max_user_instances`),

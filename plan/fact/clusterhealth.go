@@ -7,15 +7,18 @@ import (
 
 // Queries about the health of the cluster. The API servers answer them.
 const (
-	// KindHealth has no name. Its Args are the addresses of Service kube-dns,
-	// and are empty if kinstall does not manage the cluster DNS.
+	// KindHealth queries the problems that could keep a new pod from starting. Query.Name is
+	// unused. Query.Args holds the addresses of Service kube-dns, or is empty if kinstall does not
+	// manage the cluster DNS.
 	KindHealth Kind = "health"
-	// KindDNSService has no name. Its Args are the addresses that Service kube-dns must have.
+	// KindDNSService queries the state of Service kube-dns. Query.Name is unused. Query.Args holds
+	// the addresses that the Service must have.
 	KindDNSService Kind = "dnsservice"
 )
 
-// EtcdErrorKey holds the error, as a string, from reading etcd's member list. It is not set if
-// every member refused the connection, because that shows that etcd is down.
+// EtcdErrorKey is the key under which a Set stores the error message from reading etcd's member
+// list. No message is stored if every member refused the connection, because etcd is then known to
+// be down.
 var EtcdErrorKey = Key{Kind: "etcderror"}
 
 // Health lists the observed problems that could keep a new pod from starting. It is empty for a
@@ -26,7 +29,7 @@ type Health struct {
 	Controllers []StalledController
 	Sandboxes   []SandboxFailure // at most one for each node
 	APIServices []UnavailableAPIService
-	// DNSDenied is the first permission that CoreDNS lacks: "list services".
+	// DNSDenied is the first API permission that CoreDNS lacks, such as "list services".
 	DNSDenied string
 	// DNSRejected lists the CoreDNS pods whose credentials don't work.
 	DNSRejected []RejectedPod
@@ -36,7 +39,8 @@ type Health struct {
 	Unchecked []Unchecked
 }
 
-// BrokenWebhook is an admission webhook that fails closed and can't be called.
+// BrokenWebhook is an admission webhook that the API server can't call. The webhook's failure
+// policy is Fail, so the API server rejects every request that needs it.
 type BrokenWebhook struct {
 	Kind          string // "ValidatingWebhookConfiguration" or "MutatingWebhookConfiguration"
 	Configuration string
@@ -52,27 +56,28 @@ type RBACDefect struct {
 	Kind, Name string
 	// Denied is the permission that was lost: "create pods". It is empty if the object is missing.
 	Denied string
-	// Pinned is true if an API server would not restore the permission when it starts.
+	// Pinned is true if the permission stays lost after a restart of an API server. Normally, an
+	// API server repairs the default roles and bindings when it starts.
 	Pinned bool
 }
 
 // StalledController is a control-plane component that has stopped making progress.
 type StalledController struct {
 	Component string // "kube-scheduler" or "kube-controller-manager"
-	// Lease is true if the evidence is the leader election Lease, and false if it is unprocessed
-	// work.
+	// Lease is true if the component's leader election Lease shows that it has stalled. It is false
+	// if the sign is work that the component has not processed.
 	Lease bool
 	// Leader is the host name of the last leader, if known.
 	Leader   string
 	Evidence string
 }
 
-// SandboxFailure is a pod whose sandbox repeatedly could not be created, on a node
-// where no other pod has started since.
+// SandboxFailure describes a pod whose sandbox could not be created in several attempts. No other
+// pod has started on the same node since those attempts.
 type SandboxFailure struct {
 	Node, Namespace, Pod string
 	Message              string
-	Age                  time.Duration // of the last failure
+	Age                  time.Duration // time since the last failure
 }
 
 // MissingLayers matches the errors of containerd and Docker about deleted image layers.
@@ -89,7 +94,7 @@ type UnavailableAPIService struct {
 type RejectedPod struct {
 	Name, Node string
 	Message    string
-	Age        time.Duration // of the evidence
+	Age        time.Duration // time since the pod last logged the failure, or since its ServiceAccount was recreated
 }
 
 // Unchecked is a check that could not run.
@@ -103,21 +108,21 @@ type Unchecked struct {
 type DNSService struct {
 	Exists    bool
 	Addresses []string
-	Wanted    []string // the Args of the query
+	Wanted    []string // the addresses that the Service must have, copied from Query.Args
 	// Wrong is true if the Service is missing or does not have the desired address. The remaining
 	// fields are set only in that case.
 	Wrong bool
 	// APIAddress is the address of the Service "kubernetes". It is the first address of the service
 	// range that the cluster uses.
 	APIAddress string
-	// Holder is the Service that has a wanted address: "NAMESPACE/NAME".
+	// Holder names the Service that already uses one of the wanted addresses, as "NAMESPACE/NAME".
 	Holder string
-	// Refused is why the API server would not assign a wanted address.
+	// Refused is the reason why the API server would not assign one of the wanted addresses.
 	Refused string
 }
 
-// UnknownError marks the error of a check that could not run. It says nothing
-// about the health of the component.
+// UnknownError wraps the error of a health check that could not run. The checked component may be
+// healthy or unhealthy.
 type UnknownError struct{ Err error }
 
 func (e *UnknownError) Error() string { return e.Err.Error() }
@@ -129,8 +134,8 @@ func (s Set) Health() (Health, error) { return get[Health](s.answers, KindHealth
 // DNSService returns the state of Service kube-dns.
 func (s Set) DNSService() (DNSService, error) { return get[DNSService](s.answers, KindDNSService, "") }
 
-// EtcdError returns why etcd's member list could not be read, or "" if it was read,
-// or if all members refused the connection.
+// EtcdError returns the reason why etcd's member list could not be read. It returns "" if the list
+// was read, or if all members refused the connection.
 func (s Set) EtcdError() string {
 	if s.Has(EtcdMembersKey) {
 		return ""

@@ -1,9 +1,10 @@
 // Package fact defines the queries that kinstall sends to a host, and their answers. It holds only
 // data, and does no I/O.
 //
-// Each resource lists its Queries. All queries of a host run in one exec, and the answers form a
-// Set. A missing answer is an error and never means "absent": a Set distinguishes "not observed"
-// (ErrNotObserved) from "observed, and does not exist" (Exists is false).
+// Each resource lists its Queries. All queries of a host run in one remote command, and the answers
+// form a Set. A missing answer is an error, and never means that the queried object is absent. A
+// Set returns ErrNotObserved if a query has no answer, and an answer with Exists == false if the
+// object does not exist.
 package fact
 
 import (
@@ -17,12 +18,13 @@ import (
 // Kind is the type of a Query.
 type Kind string
 
-// The query kinds. The host's probe script answers all kinds up to PodView. The API servers answer
-// Node, Pods, Object and Deprecated. etcd answers Etcd, EtcdAccess and EtcdMembers.
+// The types of queries. The probe script on the host answers the types from KindFile to
+// KindPodView. The API servers answer KindNode, KindPods, KindObject and KindDeprecated. etcd
+// answers KindEtcd, KindEtcdAccess and KindEtcdMembers.
 const (
 	KindFile     Kind = "file"     // Name: absolute path (file, directory or link)
 	KindUnit     Kind = "unit"     // Name: systemd unit with suffix
-	KindPackage  Kind = "package"  // Name: distribution package, as Debian calls it
+	KindPackage  Kind = "package"  // Name: the Debian name of a distribution package
 	KindSysctl   Kind = "sysctl"   // Name: dotted key
 	KindModule   Kind = "module"   // Name: kernel module
 	KindRoute    Kind = "route"    // Name: destination prefix, or the result of RouteOfMetric
@@ -30,39 +32,48 @@ const (
 	KindFirewall Kind = "firewall" // Name: iptables rule specification, see resource.FirewallRule
 	KindSwitch   Kind = "switch"   // Name: bridge of Open vSwitch
 	KindImage    Kind = "image"    // Name: image reference in containerd's k8s.io namespace
-	// KindDockerImage's Name is an image reference as Docker takes it.
+	// KindDockerImage queries an image in Docker. Query.Name is the image reference.
 	KindDockerImage Kind = "dockerimage"
 	KindPath        Kind = "path"     // Name: another host's IP address
 	KindNeighbor    Kind = "neighbor" // Name: an IP address that may be in use
-	// KindEtcdData's Name is the directory with a member's write-ahead log.
+	// KindEtcdData queries which etcd member and cluster the data on a host belongs to. Query.Name
+	// is the directory of the write-ahead log.
 	KindEtcdData Kind = "etcddata"
-	// KindCertificates' Name is the path of a file in PEM that may hold a key, too.
+	// KindCertificates queries the certificates in a PEM file, which may also hold a private key.
+	// Query.Name is the file's path.
 	KindCertificates Kind = "certificates"
-	// KindKeyring's Name is the path of a file with encryption keys. The answer describes the keys,
-	// and never contains them.
+	// KindKeyring queries a file with encryption keys. Query.Name is the file's path. The answer
+	// describes the keys, and never contains their secrets.
 	KindKeyring Kind = "keyring"
-	// KindCondition's Name identifies a script that tests a condition on the host.
+	// KindCondition runs Query.Script, which tests a condition on the host. Query.Name identifies
+	// the script.
 	KindCondition Kind = "condition"
-	// KindStaticPod's Name is the pod's name in its manifest: "kube-apiserver".
+	// KindStaticPod queries the state of a static pod. Query.Name is the pod's name in its
+	// manifest, such as "kube-apiserver".
 	KindStaticPod Kind = "staticpod"
-	// KindPodView's Name is NAMESPACE/NAME of a DaemonSet. The query runs from its pod on the host.
+	// KindPodView tests network connectivity from a DaemonSet's pod on the host. Query.Name is the
+	// DaemonSet's NAMESPACE/NAME.
 	KindPodView Kind = "podview"
 	KindNode    Kind = "node" // Name: Kubernetes node
-	// KindPods' Name is NAMESPACE/APP, the value of the pods' label k8s-app.
+	// KindPods queries the pods of an application. Query.Name is NAMESPACE/APP, where APP is the
+	// value of the pods' k8s-app label.
 	KindPods   Kind = "pods"
 	KindObject Kind = "object" // Name: GROUP/VERSION/KIND/NAMESPACE/NAME
-	// KindWorkload's Name identifies an object that has pods.
+	// KindWorkload queries whether the pods of a workload, such as a Deployment, are ready.
+	// Query.Name has the same form as for KindObject.
 	KindWorkload Kind = "workload"
-	// KindNetworkPolicies has no name, and covers all namespaces.
+	// KindNetworkPolicies queries the network policies of all namespaces. Query.Name is unused.
 	KindNetworkPolicies Kind = "networkpolicies"
 	KindEtcd            Kind = "etcd" // Name: prefix of keys, with a slash at its end
-	// KindEtcdAccess has no name: etcd has one set of users and roles.
+	// KindEtcdAccess queries etcd's users and roles. Query.Name is unused.
 	KindEtcdAccess Kind = "etcdaccess"
-	// KindEtcdMembers has no name: there is one list.
+	// KindEtcdMembers queries etcd's member list. Query.Name is unused.
 	KindEtcdMembers Kind = "etcdmembers"
-	// KindDeprecated's Name is the host of an API server.
+	// KindDeprecated queries which deprecated APIs clients have requested from one API server.
+	// Query.Name is the host of that server.
 	KindDeprecated Kind = "deprecated"
-	// KindStored's Name is an API resource, such as "secrets". etcd answers it.
+	// KindStored queries etcd for how the objects of an API resource are encrypted. Query.Name is
+	// the API resource, such as "secrets".
 	KindStored Kind = "stored"
 )
 
@@ -70,36 +81,44 @@ const (
 type Query struct {
 	Kind Kind
 	Name string
-	// WantSHA256 is the lower-case hex digest of the desired content. The content is returned only
-	// if its digest differs. For routes, the digest covers the sorted lines "DESTINATION via
-	// GATEWAY", each with a newline. The lines in Args are included.
+	// WantSHA256 is the lower-case hex digest of the desired content. The host returns its content
+	// only if that content has a different digest.
+	//
+	// In a routes query, the content is the sorted lines "DESTINATION via GATEWAY", each followed
+	// by a newline. The host adds the lines in Args to its own routes before it computes the
+	// digest.
 	WantSHA256 string
-	// Content (file) requests the file's content. It must never be set for a secret.
+	// Content requests the file's content in a file query. It must never be set for a file that
+	// holds a secret.
 	Content bool
-	// Block (file) makes WantSHA256 apply to kinstall's block in the file, including its marker
-	// lines, instead of the whole file.
+	// Block applies to file queries. If it is true, WantSHA256 is compared only with the section
+	// that kinstall manages in the file, including the section's marker lines.
 	Block bool
-	// Trusted (file) allows using the digest recorded on the host if the file's size, mtime, ctime
-	// and inode are unchanged. That avoids reading binaries of a hundred megabytes.
+	// Trusted applies to file queries. If it is true, the host may return a previously recorded
+	// digest, provided that the file's size, mtime, ctime and inode are unchanged. The host then
+	// need not hash binaries of a hundred megabytes.
 	Trusted bool
-	// Args depend on the kind:
-	//   - pod view: the service addresses of the API and of the cluster DNS ("-" for none), a DNS
-	//     name that resolves to the pods, and the addresses of further pods
-	//   - firewall: the words of the rule after -C CHAIN
-	//   - switch: the path of the file with the desired flows, if they are to be compared
-	//   - static pod: the pod's namespace, and the node name that ends the pod's name
-	//   - routes: lines that count as found
-	//   - condition: the script's arguments
-	//   - object: the field manager whose fields the apply takes over
+	// Args holds additional arguments, whose meaning depends on q.Kind:
+	//   - KindPodView: the Service addresses of the API and of the cluster DNS ("-" for none), a
+	//     DNS name that resolves to the pods, and the addresses of further pods
+	//   - KindFirewall: the table, the chain, and the iptables arguments of the rule
+	//   - KindSwitch: the path of the file with the desired flows, if flows are to be compared
+	//   - KindStaticPod: the pod's namespace, and the node name, which is the suffix of the pod's
+	//     name
+	//   - KindRoutes: lines that the host includes in the digest as if it had those routes
+	//   - KindCondition: the script's arguments
+	//   - KindObject: another field manager, whose fields the apply takes over
 	Args []string
-	// Script (condition) runs in the host's sh and must only read. Its output is the answer, and is
-	// empty if the check passes.
+	// Script is the shell script of a condition query. It runs on the host and must not change
+	// anything. Its output is the answer, and is empty if the check passes.
 	Script string
-	// Size (path) is the packet size in bytes, including the IP header.
+	// Size is the size of the ping packets in a path query, in bytes and including the IP header.
 	Size int
-	// Pods (node) requests the list of pods that a drain would evict from the node.
+	// Pods applies to node queries. It requests the list of pods that a drain would evict from the
+	// node.
 	Pods bool
-	// Manifest (object) is the wanted object as JSON, for the server-side dry run.
+	// Manifest is the desired object of an object query, as JSON. It is sent in a server-side dry
+	// run.
 	Manifest []byte
 }
 
@@ -127,7 +146,8 @@ type File struct {
 	HasContent bool
 	// ContentLeftOut is set if the content was requested and differs, but is too large to fetch.
 	ContentLeftOut bool
-	// BlockAsWanted is set if a block was queried and has the desired content.
+	// BlockAsWanted is true if the query had Block set, and kinstall's section of the file has the
+	// desired content.
 	BlockAsWanted bool
 	Target        string // of a link
 	// MTime is when the content was last written. CTime is when the file was last written, renamed
@@ -146,13 +166,13 @@ type Package struct {
 type Path struct {
 	Answers bool // small packets come back
 	Fits    bool // packets of the requested size come back
-	Largest int  // the largest size that came back if Fits is false; 0 if unknown
+	Largest int  // if Fits is false, the largest packet size that got a reply; 0 if unknown
 }
 
 // Neighbor is the answer to a neighbor query.
 type Neighbor struct {
-	// MAC belongs to the machine that has the address on one of the host's links. It is "" if no
-	// other machine has the address.
+	// MAC is the hardware address of the machine that uses the queried IP address on one of the
+	// host's local networks. It is "" if no other machine uses that IP address.
 	MAC string
 }
 
@@ -165,8 +185,8 @@ type Value struct {
 // Loadable is the value of a module that is available but not loaded.
 const Loadable = "loadable"
 
-// Unlisted is the value of a module that was not found but may be built into the kernel. The host
-// has no list of built-in modules to check.
+// Unlisted is the Value for a kernel module that was not found, on a host that has no list of
+// built-in modules. The module may still be built into the kernel.
 const Unlisted = "unlisted"
 
 // Route is the answer to a route query, from `ip route show exact PREFIX`.
@@ -176,8 +196,8 @@ type Route struct {
 	Device string
 }
 
-// RouteOfMetric returns the query name for the route with this destination and metric. A query name
-// without a metric selects the route that packets take.
+// RouteOfMetric returns the Query.Name that selects the route with this destination and metric. If
+// a name has only a destination, it selects the route that packets actually take.
 func RouteOfMetric(destination string, metric int) string {
 	return fmt.Sprintf("%s metric %d", destination, metric)
 }
@@ -188,7 +208,7 @@ func RoutesOfMetric(metric int) string { return fmt.Sprintf("metric %d", metric)
 
 // Routes is the answer to a routes query.
 type Routes struct {
-	AsWanted bool        // the routes match the desired digest; Routes is then empty
+	AsWanted bool        // true if the routes match Query.WantSHA256; the list below is then empty
 	Routes   []HostRoute // all routes with the metric
 }
 
@@ -198,9 +218,10 @@ type Switch struct {
 	Datapath string
 	FailMode string
 	Ports    map[string]SwitchPort // by name
-	// Flows are the differences between the active flows and the file, in the format of ovs-ofctl
-	// diff-flows: "-" marks a flow that the file lacks, and "+" one that the switch lacks. If they
-	// can't be compared, Flows is one line with the reason.
+	// Flows lists the differences between the switch's active flows and the file of desired flows,
+	// as ovs-ofctl diff-flows prints them. "-" marks a flow that is only in the switch, and "+"
+	// marks a flow that is only in the file. If the comparison fails, Flows has one line with the
+	// reason.
 	Flows []string
 }
 
@@ -233,8 +254,8 @@ type Node struct {
 	Annotations map[string]string
 	Taints      []Taint
 	PodCIDRs    []string
-	// Unschedulable means that the node is cordoned. Cordon is kinstall's reason for that, or "" if
-	// someone else cordoned it.
+	// Unschedulable is true if the node is cordoned. The field Cordon holds the reason why kinstall
+	// cordoned the node, or "" if someone else cordoned it.
 	Unschedulable bool
 	Cordon        string
 	// Pods lists the pods that a drain would evict, sorted. It is set only if Query.Pods is true.
@@ -255,8 +276,8 @@ type Node struct {
 // NodePod is a pod on a node that a drain would evict.
 type NodePod struct {
 	Namespace, Name string
-	// Bare means that no controller would recreate the pod. EmptyDir means that the pod has an
-	// emptyDir volume, whose data is lost with it.
+	// Bare is true if no controller would recreate the pod. EmptyDir is true if the pod has an
+	// emptyDir volume, whose data an eviction deletes.
 	Bare, EmptyDir bool
 	// Budget is the disruption budget that currently forbids evicting the pod, or "".
 	Budget string
@@ -265,8 +286,8 @@ type NodePod struct {
 // String is the pod's name with its namespace: "default/web-1".
 func (p NodePod) String() string { return p.Namespace + "/" + p.Name }
 
-// Trouble returns why a node is not ready or which resource it is short of. It is "" for a healthy
-// node.
+// Trouble describes why the node is not ready, or its disk, memory or PID pressure. It returns ""
+// for a healthy node.
 func (n Node) Trouble() string {
 	switch {
 	case n.Ready:
@@ -285,10 +306,12 @@ type Object struct {
 	Exists  bool
 	Live    string
 	Planned string
-	// Refused is why the server currently rejects the object. Planned is then empty.
+	// Refused is the reason why the API server currently rejects the object. If it is set, the
+	// field Planned is empty.
 	Refused string
-	// Managed means that kinstall owns some of the object's fields. Applied is the digest of the
-	// last applied manifest, or "" if an older kinstall did not record it.
+	// Managed is true if kinstall owns some of the object's fields. The field Applied holds the
+	// digest of the manifest that kinstall last applied, or "" if an older version did not record
+	// it.
 	Managed bool
 	Applied string
 	// Differences maps the path of each field that an apply would change ("spec.ports.0.port") to a
@@ -297,14 +320,16 @@ type Object struct {
 
 	UID           string
 	ClusterScoped bool
-	// Failed is why the object could not be checked, for example a webhook that is down. Unlike
-	// Refused, the failure may go away without a change to the manifest.
+	// Failed is the reason why the object could not be checked, for example because a webhook is
+	// down. Such a failure may be temporary, whereas an error in the field Refused needs a change
+	// to the manifest.
 	Failed string
-	// Immutable is true if Refused is about a field that can't be changed.
+	// Immutable is true if the API server rejects the object because an immutable field would
+	// change.
 	Immutable bool
 	// Release is the Helm release that owns the live object, as NAMESPACE/NAME.
 	Release string
-	// TakenFrom is the field manager whose fields an apply takes over, if any.
+	// TakenFrom names another field manager whose fields an apply would take over, or is "".
 	TakenFrom string
 }
 
@@ -323,29 +348,30 @@ type NetworkPolicies struct {
 	Enforced bool
 }
 
-// Etcd is the answer to a query of keys.
+// Etcd is the answer to a KindEtcd query: the etcd keys that have a given prefix.
 type Etcd struct {
-	Keys map[string]string // by whole key
+	Keys map[string]string // maps each full key to its value
 }
 
 // EncryptedPrefix begins all values in etcd that an API server encrypted.
 const EncryptedPrefix = "k8s:enc:"
 
-// Stored describes how the objects of an API resource are stored in etcd. It holds the number of
-// objects, and the prefixes of the first and the last entry when the entries are sorted by value.
-// If the two prefixes are equal, all values have that prefix.
+// Stored describes how the objects of an API resource are encrypted in etcd. Each stored value
+// begins with a prefix. For an encrypted value, the prefix ends with the name of the encryption
+// key. For an unencrypted value, the prefix is "", or "{" for JSON.
 //
-// The prefix of an encrypted value ends with the name of the encryption key. The prefix of an
-// unencrypted value is "", or "{" for JSON.
+// The fields First and Last hold the prefixes of the first and the last value in sorted order. If
+// these two are equal, all values have the same prefix. Count is the number of objects.
 type Stored struct {
 	Count       int64
 	First, Last string
-	// WrongKey is the prefix of a value that can't be decrypted, although pki.dir has a key with
-	// the name in that prefix.
+	// WrongKey is set if pki.dir has a key with the right name for a stored value, but that key
+	// does not decrypt the value. It holds the value's prefix, which includes the key's name.
 	WrongKey string
 }
 
-// All reports whether all objects have this prefix. For "", it reports whether all are unencrypted.
+// All reports whether every object's value in etcd begins with the given prefix. If the prefix is
+// "", it reports whether every object is unencrypted.
 func (s Stored) All(prefix string) bool {
 	if s.Count == 0 {
 		return true
@@ -411,8 +437,8 @@ func (a DeprecatedAPI) String() string {
 	return name
 }
 
-// Deprecated lists the deprecated APIs that clients have requested from one API server since it
-// started, sorted. Err explains why the list is unknown.
+// Deprecated holds the sorted list of deprecated APIs that clients have requested from one API
+// server since it started. If the list could not be read, Err holds the reason.
 type Deprecated struct {
 	APIs []DeprecatedAPI
 	Err  string
@@ -440,8 +466,8 @@ type EtcdMembers struct {
 	ClusterID uint64 // 0 if it is not known
 	Leader    uint64 // the ID of the member that leads, 0 for none
 	Revision  int64  // 0 if it is not known
-	// Quorum is true if a quorum has confirmed the list. Otherwise the list is one member's local
-	// copy, and may be outdated.
+	// Quorum is true if a majority of the etcd members has confirmed the list. Otherwise the list
+	// is one member's local copy, and may be outdated.
 	Quorum bool
 	// Full is true if a database has reached its quota. etcd then rejects writes until the NOSPACE
 	// alarm is disarmed.
@@ -462,11 +488,12 @@ type Certificates struct {
 // from the first records of the write-ahead log. Both are 0 if there is no log.
 type EtcdData struct {
 	MemberID, ClusterID uint64
-	// Damaged reports a log whose first records can't be parsed. Both IDs are 0 then.
+	// Damaged is true if the first records of the write-ahead log can't be parsed. Both IDs are
+	// then 0.
 	Damaged bool
 }
 
-// Known reports whether the data exists and identifies its owner.
+// Known reports whether a write-ahead log exists and contains a member ID.
 func (d EtcdData) Known() bool { return d.MemberID != 0 }
 
 // Host holds the facts that are collected from every host without a query.
@@ -505,9 +532,9 @@ type Host struct {
 	// Sysctls are the assignments in the files that set kernel parameters at
 	// boot, in the order in which they take effect (sysctl.d(5)).
 	Sysctls []SysctlLine
-	// Duplicate is the MAC address of another machine that answers for the host's address. It is ""
-	// if there is none, or if the check was skipped because arping is missing or the host is
-	// already installed.
+	// Duplicate is the MAC address of another machine that uses this host's IP address. It is "" if
+	// there is no such machine. It is also "" if the check was skipped, because arping is missing
+	// or the host is already installed.
 	Duplicate string
 	State     State
 	// BootID is the kernel's ID for this boot. Uptime is the time from boot until Time, accurate to
@@ -519,7 +546,7 @@ type Host struct {
 // Link is a network interface.
 type Link struct {
 	MTU    int
-	Master string // the bridge it is a port of, or ""
+	Master string // the bridge that this interface is attached to, or ""
 }
 
 // HostRoute is an entry of a routing table.
@@ -528,7 +555,8 @@ type HostRoute struct {
 	Route
 }
 
-// SysctlLine is an assignment in a file. Key has dots for separators.
+// SysctlLine is one assignment in a sysctl configuration file. Key uses dots as separators, not
+// slashes.
 type SysctlLine struct {
 	File, Key, Value string
 }
@@ -545,7 +573,8 @@ type Set struct {
 // NewSet returns an empty set for a host.
 func NewSet(host Host) Set { return Set{Host: host, answers: map[Key]any{}} }
 
-// Put stores an answer. value must have the answer type of the key's kind.
+// Put stores the answer to a query. The value must have the Go type that belongs to key.Kind, such
+// as File for KindFile.
 func (s Set) Put(key Key, value any) { s.answers[key] = value }
 
 // Has reports whether a query was answered.
@@ -557,7 +586,8 @@ func (s Set) Answer(key Key) any { return s.answers[key] }
 // Len is the number of answers.
 func (s Set) Len() int { return len(s.answers) }
 
-// get takes the map of answers instead of the Set, to avoid copying the large Host for each lookup.
+// get returns the answer to a query as type T. It takes the map of answers instead of the Set,
+// because passing a Set would copy its large Host field on every lookup.
 func get[T any](answers map[Key]any, kind Kind, name string) (T, error) {
 	var zero T
 	value := answers[Key{kind, name}]
@@ -583,7 +613,7 @@ func (s Set) Package(name string) (Package, error) { return get[Package](s.answe
 // Sysctl returns the value of a kernel parameter.
 func (s Set) Sysctl(key string) (Value, error) { return get[Value](s.answers, KindSysctl, key) }
 
-// Path returns which packet sizes reach another host.
+// Path returns the result of pinging another host's address: which packet sizes reach that host.
 func (s Set) Path(address string) (Path, error) { return get[Path](s.answers, KindPath, address) }
 
 // Neighbor returns which machine on the host's local networks has an IP address.
@@ -594,7 +624,7 @@ func (s Set) Neighbor(address string) (Neighbor, error) {
 // Module tells whether a kernel module is loaded or built in.
 func (s Set) Module(name string) (Value, error) { return get[Value](s.answers, KindModule, name) }
 
-// Route returns the answer about a destination.
+// Route returns the host's route to a destination.
 func (s Set) Route(destination string) (Route, error) {
 	return get[Route](s.answers, KindRoute, destination)
 }
@@ -649,7 +679,7 @@ func (s Set) Certificates(path string) (Certificates, error) {
 	return get[Certificates](s.answers, KindCertificates, path)
 }
 
-// Condition returns the lines that the script of a condition printed.
+// Condition returns the output lines of the named KindCondition query's script.
 func (s Set) Condition(name string) ([]string, error) {
 	return get[[]string](s.answers, KindCondition, name)
 }
@@ -672,7 +702,7 @@ func (s Set) Stored(resource string) (Stored, error) {
 	return get[Stored](s.answers, KindStored, resource)
 }
 
-// With returns the set with one answer replaced.
+// With returns a copy of the set in which the answer for the given key is replaced.
 func (s Set) With(key Key, value any) Set {
 	other := NewSet(s.Host)
 	maps.Copy(other.answers, s.answers)

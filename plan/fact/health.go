@@ -17,8 +17,9 @@ type Unit struct {
 	UnitFileState    string // enabled, disabled, static …
 	NeedDaemonReload bool
 	MainPID          int // 0 for none
-	// Started identifies the current or last main process (for a oneshot unit, its last run) by
-	// boot and time since boot. It is "" if there was none. Use it only for comparison.
+	// Started is an opaque ID of the unit's current or last main process. For a oneshot unit, it
+	// identifies the last run. It combines the boot with the time since boot, and is "" if the unit
+	// never ran. Use it only to test for equality.
 	Started string
 	// StartedTime is the start time by the host's current clock, accurate to 10 ms. Age is the time
 	// from the start to the probe.
@@ -40,8 +41,8 @@ func (u Unit) Running() bool {
 	return u.ActiveState == "active" || u.ActiveState == "reloading" || u.ActiveState == "refreshing"
 }
 
-// Starting reports whether the unit is activating and has not failed yet. A quorum member stays in
-// this state while it waits for its peers.
+// Starting reports whether the unit is activating and has not failed yet. For example, etcd stays
+// in this state until enough members are up to form a quorum.
 func (u Unit) Starting() bool {
 	return u.ActiveState == "activating" && !u.waitsForRestart() && !u.flapping()
 }
@@ -51,7 +52,8 @@ func (u Unit) waitsForRestart() bool {
 	return u.ActiveState == "activating" && strings.HasPrefix(u.SubState, "auto-restart")
 }
 
-// flapping reports whether the unit was restarted more than once, most recently within Settling.
+// flapping reports whether systemd has restarted the unit more than once, and the last restart was
+// at most one minute (Settling) ago.
 func (u Unit) flapping() bool {
 	return u.NRestarts > 1 && u.Started != "" && u.Age <= Settling
 }
@@ -83,7 +85,8 @@ func (u Unit) Trouble() string {
 	return state + ": " + strings.Join(details, ", ")
 }
 
-// end describes how the main process ended. It prefers systemd's Result if that is more specific.
+// end describes how the unit's main process ended, by its exit code or signal. If systemd reports a
+// more specific result, such as a timeout, it returns that result instead.
 func (u Unit) end() string {
 	switch u.Result {
 	case "oom-kill":
@@ -129,22 +132,23 @@ var signals = map[int]string{
 	1: "HUP", 2: "INT", 3: "QUIT", 4: "ILL", 6: "ABRT", 7: "BUS", 8: "FPE", 9: "KILL", 11: "SEGV", 13: "PIPE", 15: "TERM", 31: "SYS",
 }
 
-// Pod is the answer to a static pod query. It is observed on the host, without the API or the
-// container runtime. The zero value means that no trace of the pod was found.
+// Pod is the answer to a static pod query. kinstall collects it directly on the host, without the
+// API server or the container runtime. The zero value means that the pod was not found.
 type Pod struct {
 	// UID identifies the manifest that the kubelet created the pod from. It changes with the
 	// manifest.
 	UID     string
 	Attempt int // restart count of the container
-	// PID is the container's main process, or 0. Started identifies the process, for comparison
-	// only. StartedTime is its start time, and Age is the time from then to the probe.
+	// PID is the container's main process, or 0. The field Started is an opaque ID of that process,
+	// to be tested only for equality. StartedTime is when the process started, and Age is how long
+	// it had run when the host was queried.
 	PID         int
 	Started     string
 	StartedTime time.Time
 	Age         time.Duration
 	Running     bool
-	// Before is how long the previous container ran, according to its log. It is set only if the
-	// current container started less than Settling ago, and is 0 if unknown.
+	// Before is how long the pod's previous container ran, according to its log. It is set only if
+	// the current container is less than one minute (Settling) old. It is 0 if unknown.
 	Before time.Duration
 	// Log holds the last lines of the container's log if the container is not running. After a
 	// recent restart, the lines are from the previous container. If there is no container, they are

@@ -3,8 +3,8 @@ package fact
 import "regexp"
 
 // informational matches log lines below warning level, in the formats of klog (Kubernetes), zap
-// (etcd), logrus (containerd, Docker), nginx and HAProxy. It matches only at the level's position
-// in the line, because error messages may quote a level.
+// (etcd), logrus (containerd, Docker), nginx and HAProxy. The pattern is anchored to the start of
+// the line, because the text of an error message may also contain a word such as "info".
 var informational = regexp.MustCompile(`^(?:I\d{4} \d\d:\d\d:\d\d\.` +
 	`|\{"level":"(?:debug|info)"` +
 	`|time=\S+ level=(?:trace|debug|info)\s` +

@@ -25,7 +25,7 @@ func Merge(lists ...[]Query) []Query {
 
 // merge combines two queries with the same key.
 func (q Query) merge(next Query) Query {
-	if next.Block != q.Block { // one query needs the whole file, so always fetch the content
+	if next.Block != q.Block { // one query needs the whole file, so drop the digests that would let the host omit the content
 		next.Block, next.WantSHA256, q.WantSHA256 = false, "", ""
 	}
 	next.Content = next.Content || q.Content

@@ -12,12 +12,12 @@ const OriginalsPath = "/var/lib/kinstall/originals/list"
 // OriginalKind is the type of an Original. Its values are stored on hosts.
 type OriginalKind string
 
-// The kinds. Each trailing comment shows Original.Value for an item that existed before
-// installation.
+// The types of items that a host records. Each trailing comment shows the Original.Value that is
+// recorded if the item existed before installation.
 const (
 	OriginalFile      OriginalKind = "file"      // "kept": a copy is in the subdirectory "files"
 	OriginalDirectory OriginalKind = "directory" // "0755 0:0", followed by " empty" if it was empty
-	OriginalParent    OriginalKind = "parent"    // parent of such a directory; recorded only if it was absent
+	OriginalParent    OriginalKind = "parent"    // a parent of a recorded directory; listed only if it did not exist
 	OriginalSysctl    OriginalKind = "sysctl"    // the value; the name is the path below /proc/sys
 	OriginalPackage   OriginalKind = "package"   // "installed"
 	OriginalUnit      OriginalKind = "unit"      // "enabled active", as systemctl prints it
@@ -38,8 +38,8 @@ type Original struct {
 // OriginalAbsent is the Value of an item that did not exist.
 const OriginalAbsent = "none"
 
-// Absent reports whether the item did not exist before, so that kinstall or the software it
-// installed created it.
+// Absent reports whether the item did not exist before installation. If the item exists now, it was
+// created by kinstall or by software that kinstall installed.
 func (o Original) Absent() bool { return o.Value == OriginalAbsent }
 
 // WasEmpty reports whether the item was an empty directory, such as the mount point of a disk for
@@ -48,8 +48,8 @@ func (o Original) WasEmpty() bool {
 	return o.Kind == OriginalDirectory && strings.HasSuffix(o.Value, " empty")
 }
 
-// ParseOriginals parses the list. It skips duplicates, and lines in another format that a newer
-// kinstall may have written.
+// ParseOriginals parses the content of the file at OriginalsPath. It skips duplicate lines. It also
+// skips lines in an unknown format, which a newer kinstall may have written.
 func ParseOriginals(list []byte) []Original {
 	var all []Original
 	for line := range strings.Lines(string(list)) {

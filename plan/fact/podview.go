@@ -14,7 +14,7 @@ const (
 // pod on the host. It is empty if no such pod is running, or if the host lacks bash or nsenter.
 type PodView struct {
 	API   Reply            // the API, at its Service address
-	Host  Reply            // the same address, probed from the host
+	Host  Reply            // the API's Service address, probed from the host instead of the pod
 	DNS   Reply            // the cluster DNS, at its Service address
 	Peers map[string]Reply // pods on other nodes, by address
 }
@@ -29,7 +29,8 @@ type ClusterPod struct {
 	Trouble string
 }
 
-// PodView returns the connectivity from the pods of a DaemonSet ("NAMESPACE/NAME").
+// PodView returns the results of the connectivity tests from this host's pod of a DaemonSet. The
+// name is the DaemonSet's "NAMESPACE/NAME".
 func (s Set) PodView(name string) (PodView, error) {
 	return get[PodView](s.answers, KindPodView, name)
 }

@@ -2,11 +2,12 @@ package fact
 
 // Queries about add-ons. The API server answers them.
 const (
-	// KindRelease's Name is NAMESPACE/NAME of a Helm release. WantSHA256 is the fingerprint
-	// that the hosts have recorded for it.
+	// KindRelease queries a Helm release. Query.Name is the release's NAMESPACE/NAME.
+	// Query.WantSHA256 is the release's fingerprint (see ReleaseOperation) from the hosts' state
+	// files.
 	KindRelease Kind = "release"
-	// KindLiveObject's Name has the same form as KindObject's. The query is used for objects that
-	// may be deleted.
+	// KindLiveObject queries the UID of an object that an apply may delete. Query.Name has the same
+	// form as for KindObject.
 	KindLiveObject Kind = "liveobject"
 )
 
@@ -22,21 +23,23 @@ const (
 
 // ReleaseOperation is the state of a Helm release, and the Helm action that would update it.
 type ReleaseOperation struct {
-	Revision  int    // the latest; 0 if there is no release
-	Status    string // of that revision: "deployed", "failed", …
-	Installed string // its chart, as NAME-VERSION
+	Revision  int    // the latest revision number; 0 if the release is not installed
+	Status    string // the status of the latest revision: "deployed", "failed", …
+	Installed string // the chart of the latest revision, as NAME-VERSION
 
 	Action       HelmAction // "" if the release is up to date
 	ValuesChange bool
 	Reason       string // why Action is needed, if neither the chart's version nor the values change
 	Hooks        []Hook // the hooks that Action runs, in order
-	// Fingerprint identifies the chart, values and APIs of a release that is up to date.
+	// Fingerprint identifies the chart, the values and the APIs with which the release was found to
+	// be up to date. While it still matches, later plans need not render the chart again.
 	Fingerprint string
-	// Preview is true if the chart was rendered without the cluster. The real objects may differ.
+	// Preview is true if the chart was rendered without access to the cluster. The objects that
+	// Helm finally installs may then differ.
 	Preview bool
 }
 
-// Hook is a Helm hook that runs.
+// Hook is a Helm hook that an install, upgrade or uninstall runs.
 type Hook struct {
 	Event  string // "pre-install"
 	Object string // "Job migrate"
@@ -47,17 +50,17 @@ type Release struct {
 	ReleaseOperation
 	Chart  string   // the chart in the inventory, as NAME-VERSION
 	Groups []string // API groups whose CRDs the chart may need
-	// Invalid describes an error in the chart or its values. Failed is why the chart could not be
-	// rendered for the cluster in its current state. If Failed is set, the field Objects holds a
-	// preview, if one exists.
+	// Invalid describes an error in the chart or its values. The field Failed holds the reason why
+	// the chart could not be rendered against the cluster in its current state. In that case, the
+	// field Objects holds the result of rendering without the cluster, if there is such a result.
 	Invalid, Failed string
 
-	CRDs    []ReleaseObject // of the chart's crds folders
+	CRDs    []ReleaseObject // the objects in the chart's crds folders
 	Objects []ReleaseObject
 	// HookObjects lists the objects of all hooks. Removed lists the objects that the Helm action
 	// removes from the release. The Set also has a LiveObject answer for each removed object.
 	HookObjects, Removed []string
-	Moved                bool // another release has taken over some of its objects
+	Moved                bool // true if some objects of this release now belong to another release
 }
 
 // ReleaseObject is an object of a chart.
@@ -66,8 +69,9 @@ type ReleaseObject struct {
 	// Manifest and YAML are empty if the object is up to date. YAML contains no secrets.
 	Manifest []byte
 	YAML     string
-	Found    *Object // nil in a preview
-	// Regenerated is true for an existing Secret whose generated values would be replaced.
+	Found    *Object // the object's state in the cluster; nil if the chart was rendered without the cluster
+	// Regenerated is true if the object is an existing Secret, and an upgrade would replace its
+	// values with newly generated ones.
 	Regenerated bool
 }
 

@@ -1,6 +1,6 @@
 package fact
 
-// KindServiceCIDRs has no name: it asks the API for the default ServiceCIDR object.
+// KindServiceCIDRs queries the API server for the default ServiceCIDR object. Query.Name is unused.
 const KindServiceCIDRs Kind = "servicecidrs"
 
 // ServiceCIDRs returns the ranges of the default ServiceCIDR object, the primary IP family

@@ -10,17 +10,21 @@ import (
 // StatePath is the file on each host that records the resources that kinstall manages there.
 const StatePath = "/var/lib/kinstall/state.json"
 
-// HistoryPath is where control-plane hosts record who applied which settings, and when. It is
-// separate from the state, which is rewritten many times during an apply.
+// HistoryPath is the file in which control-plane hosts record who applied which settings, and when.
+// The history is not part of the state file, because that file is rewritten many times during an
+// apply.
 const HistoryPath = "/var/lib/kinstall/history.json.gz"
 
 // StateVersion is the current version of the state file format.
 const StateVersion = 1
 
-// State is a host's record of the resources that kinstall last wrote. kinstall uses it to
-// distinguish drift from inventory changes, to find resources that left the plan, and to complete
-// restarts after a crash. It holds digests, never file content. If the state is lost, the host is
-// still compared with the plan.
+// State is the content of a host's state file, which lists the resources that kinstall last wrote
+// there. It holds digests, never file content. kinstall uses it:
+//   - to distinguish changes on the host from changes in the inventory;
+//   - to find resources that are no longer in the plan;
+//   - to complete pending restarts after a crash.
+//
+// If the state file is lost, kinstall can still compare the host with the plan.
 type State struct {
 	Version int    `json:"version"`
 	Cluster string `json:"cluster"`
@@ -40,37 +44,40 @@ func (s State) Record(resource string) (Record, bool) {
 
 // Record is the stored state of one resource.
 type Record struct {
-	// Digest identifies the desired state that was last written. Its format depends on the resource
-	// kind.
+	// Digest identifies the desired state that kinstall last wrote. Each type of resource chooses
+	// its own format.
 	Digest string `json:"digest,omitempty"`
-	// Version (artifacts) is the installed version, without the leading "v".
+	// Version is the installed version of an artifact, without the leading "v".
 	Version string `json:"version,omitempty"`
 	// Files maps each path of the resource to the hex SHA-256 of the content written there.
 	Files map[string]string `json:"files,omitempty"`
-	// Content (images) is the runtime's Image.Digest right after the import, or "" if unknown.
+	// Content is set for container images. It is the Image.Digest that the runtime reported right
+	// after the import, or "" if that is unknown.
 	Content string `json:"content,omitempty"`
-	// Inputs (units, static pods) maps each input's resource ID to its digest at the last
-	// successful start.
+	// Inputs is set for units and static pods. An input is a resource that the service reads, such
+	// as a configuration file. The map holds each input's digest at the service's last successful
+	// start, by resource ID.
 	Inputs map[string]string `json:"inputs,omitempty"`
-	// Started (units) is the value of Unit.Started at the last successful start. It identifies the
-	// process that read the inputs recorded in the field Inputs.
+	// Started is set for systemd units. It is the value of Unit.Started at the unit's last
+	// successful start, so it identifies the process that read the files listed in the field
+	// Inputs.
 	Started string `json:"started,omitempty"`
 	// Unproven is true from the start of a service until it passes its health check. If an apply is
 	// interrupted in between, the next apply runs the check.
 	Unproven bool `json:"unproven,omitempty"`
-	// Ranges (static routes) are prefixes that cover exactly the destinations of the installed
-	// routes.
+	// Ranges is set for static routes. It lists network prefixes that together cover the
+	// destinations of the installed routes, and no other addresses.
 	Ranges []string `json:"ranges,omitempty"`
-	// Host (hosts) holds the connection settings, for use after the host is removed from the
-	// inventory.
+	// Host is set for resources of the type "host". It holds the host's SSH settings, so that
+	// kinstall can still connect after the host is removed from the inventory.
 	Host *HostRecord `json:"host,omitempty"`
-	// Addon (objects, releases) is the add-on that the resource belongs to. Earlier versions did
-	// not record it.
+	// Addon is set for Kubernetes objects and Helm releases. It names the add-on that the resource
+	// belongs to. Earlier versions of kinstall did not record it.
 	Addon string `json:"addon,omitempty"`
 }
 
-// HostRecord holds the settings that are needed to connect to a host again, except credentials.
-// Control-plane nodes store it.
+// HostRecord holds the settings that kinstall needs to connect to a host, except credentials. It is
+// stored in the state files of the control-plane nodes.
 type HostRecord struct {
 	Address    string   `json:"address"`
 	SSHAddress string   `json:"ssh_address,omitempty"` // set if it differs from Address
@@ -95,7 +102,8 @@ func (r Record) Empty() bool {
 	return r.Digest == "" && r.Started == "" && r.Host == nil && len(r.Files)+len(r.Inputs)+len(r.Ranges) == 0
 }
 
-// Equal compares records as they are serialized, so nil and empty collections are equal.
+// Equal reports whether both records would be serialized identically. A nil map or slice therefore
+// equals an empty one.
 func (r Record) Equal(other Record) bool {
 	return r.Digest == other.Digest && r.Content == other.Content && r.Version == other.Version && r.Started == other.Started && r.Unproven == other.Unproven && r.Addon == other.Addon &&
 		slices.Equal(r.Ranges, other.Ranges) && r.Host.equal(other.Host) &&
@@ -114,7 +122,7 @@ func ParseState(data []byte) (State, error) {
 	if state.Version > StateVersion {
 		return State{}, fmt.Errorf("%s: version %d was written by a newer kinstall (this one knows version %d)", StatePath, state.Version, StateVersion)
 	}
-	if state.Resources == nil { // "null"
+	if state.Resources == nil { // the JSON had "resources": null
 		state.Resources = map[string]*Record{}
 	}
 	for name, record := range state.Resources {
