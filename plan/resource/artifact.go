@@ -6,7 +6,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Member is one file taken from an artifact.
+// Member is one file that is extracted from a downloaded artifact and installed on the host.
 type Member struct {
 	From string // path inside the archive; "" when the artifact is the file itself
 	To   string // absolute path on the host
@@ -38,7 +38,7 @@ func (a Artifact) Queries() []fact.Query {
 
 func (a Artifact) InputDigest(fact.Set) (string, bool) { return a.SHA256, true }
 
-// Own returns a member's ownership.
+// Own returns the owner and mode of the installed file. The default mode is 0755.
 func (m Member) Own() Ownership { return Ownership{Mode: m.Mode}.withDefaults(0o755) }
 
 // Diff compares the installed files with the digests that the host recorded when it unpacked this

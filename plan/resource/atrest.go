@@ -82,7 +82,8 @@ func (k StorageKey) Prefix() string {
 // decrypt with any of them. A resource without keys is stored unencrypted.
 type Keyring map[string][]StorageKey
 
-// Of returns the keys of a resource.
+// Of returns the keys of an API resource, such as "secrets". If the keyring has none, it returns
+// only the identity key, which means no encryption.
 func (r Keyring) Of(resource string) []StorageKey {
 	if keys := r[resource]; len(keys) > 0 {
 		return keys
@@ -100,7 +101,8 @@ func (r Keyring) Equal(other Keyring) bool {
 	return true
 }
 
-// Fits is like Equal, except that an unknown fingerprint matches any fingerprint.
+// Fits is like Equal, except that a key with an empty fingerprint matches a key with any
+// fingerprint. The fingerprint is empty while the secret is not generated yet.
 func (r Keyring) Fits(other Keyring) bool {
 	fit := func(a, b StorageKey) bool {
 		if a.Fingerprint == "" || b.Fingerprint == "" {
@@ -133,7 +135,8 @@ func (r Keyring) Keys() []StorageKey {
 	return all
 }
 
-// Words describes a resource's keys for display: the write key, then the read-only keys.
+// Words describes an API resource's keys for display. The key that encrypts comes first, followed
+// by the keys that only decrypt.
 func (r Keyring) Words(resource string) string {
 	var words []string
 	for i, k := range r.Of(resource) {
@@ -146,8 +149,8 @@ func (r Keyring) Words(resource string) string {
 	return strings.Join(words, ", ")
 }
 
-// keysComment starts the comment line that lists the file's keys by name. Observation reads only
-// this line from hosts, never the secrets.
+// keysComment starts a comment line in the EncryptionConfiguration file that lists the keys by
+// name. kinstall reads only this line from hosts, so it never fetches the secrets.
 const keysComment = "# keys: "
 
 // ErrNoSecret means that a key's secret is not available.
@@ -168,7 +171,8 @@ func (r Keyring) Render(secrets func(name string) ([]byte, error)) ([]byte, erro
 			entry.Providers = append(entry.Providers, provider)
 			told[name] = append(told[name], known)
 		}
-		// A KMS plugin may appear in only one provider list, so merge equal lists.
+		// A KMS plugin may appear in only one provider list. API resources with the same providers
+		// therefore share one list.
 		if i := slices.IndexFunc(config.Resources, func(other apiserverv1.ResourceConfiguration) bool {
 			return slices.Equal(told[other.Resources[0]], told[name])
 		}); i >= 0 {
@@ -188,7 +192,8 @@ func (r Keyring) Render(secrets func(name string) ([]byte, error)) ([]byte, erro
 	return slices.Concat([]byte("# Written by kinstall; changes made here will be overwritten.\n"+keysComment), line, []byte("\n"), text), nil
 }
 
-// provider returns the key's provider entry, and the key with its fingerprint filled in.
+// provider returns the key's entry for the providers list of an EncryptionConfiguration. It also
+// returns a copy of the key with the fingerprint filled in.
 func (k StorageKey) provider(secrets func(name string) ([]byte, error)) (apiserverv1.ProviderConfiguration, StorageKey, error) {
 	switch k.Provider {
 	case providerIdentity:
@@ -264,7 +269,8 @@ func CheckStorageSecret(provider string, length int) error {
 type EncryptionKey struct {
 	Name  string
 	Given []byte // supplied by the user; nil to generate a random secret
-	// Exists, Encrypt and Encrypted have the same meaning as in Authority.
+	// Exists is true if the key's file exists. Encrypt is true if that file should be encrypted,
+	// and Encrypted is true if it already is.
 	Exists, Encrypt, Encrypted bool
 }
 
@@ -303,11 +309,12 @@ func (k EncryptionKey) Diff(fact.Set) (Change, error) {
 type EncryptionConfig struct {
 	Path    string
 	Keyring Keyring
-	// Before is set during a staged key rotation. The file is overwritten only if it still contains
-	// this keyring. If Before is nil, the file must be unchanged since the plan was made.
+	// Before is the keyring that the file must contain before this change. It is set during a key
+	// rotation, which rewrites the file in several stages. If Before is nil, the file is
+	// overwritten only if it is unchanged since the plan was made.
 	Before Keyring
-	// Read is true if a running API server uses the file. Apply must then verify that the server
-	// has reloaded it.
+	// Read is true if a running API server uses the file. After writing the file, the apply must
+	// then verify that the server has reloaded it.
 	Read bool
 }
 
@@ -320,9 +327,9 @@ func (c EncryptionConfig) Queries() []fact.Query {
 	return []fact.Query{{Kind: fact.KindFile, Name: c.Path}, {Kind: fact.KindKeyring, Name: c.Path}}
 }
 
-// FoundKeyring returns the keyring in a host's file. The result exists is false if the file is
-// missing. The result seen is true if an apply verified that the API server loaded the file's
-// current content.
+// FoundKeyring returns the keyring in a host's EncryptionConfiguration file. The second result is
+// false if the file is missing. The third result is true if an earlier apply verified that the API
+// server loaded the file's current content.
 func FoundKeyring(facts fact.Set, path string) (ring Keyring, exists, seen bool, err error) {
 	file, err := facts.File(path)
 	if err != nil || !file.Exists {
@@ -377,8 +384,8 @@ func (c EncryptionConfig) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// Changes returns a field for each resource whose keys in r differ from its keys in the previous
-// keyring. The previous keyring is nil if there was no file.
+// Changes lists, for display in a plan, each API resource whose keys differ between r and the
+// previous keyring. The previous keyring is nil if the file did not exist.
 func (r Keyring) Changes(before Keyring) []Field {
 	var fields []Field
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(before.Resources(), r.Resources())))) {
@@ -393,7 +400,8 @@ func (r Keyring) Changes(before Keyring) []Field {
 	return fields
 }
 
-// EncryptionStage is an intermediate content of the file during a key rotation.
+// EncryptionStage is a temporary version of the EncryptionConfiguration file, which is written
+// during one stage of a key rotation.
 type EncryptionStage struct {
 	EncryptionConfig
 	Stage  string // "read", "write"
@@ -413,8 +421,8 @@ func (s EncryptionStage) Diff(fact.Set) (Change, error) {
 	return change, nil
 }
 
-// Rewrite rewrites all objects of a resource through the API, so that they are stored under the
-// current write key.
+// Rewrite is a step that updates all objects of an API resource through the API server. The server
+// then stores them again, encrypted with its current key.
 type Rewrite struct {
 	Resource string // "secrets"
 	Key      StorageKey

@@ -14,8 +14,8 @@ import (
 // ProtobufMagic begins every object that an API server stores as protobuf.
 const ProtobufMagic = "k8s\x00"
 
-// KeyOf returns the key that is named in the prefix of a value in etcd, without a
-// fingerprint. It is the inverse of StorageKey.Prefix.
+// KeyOf returns the encryption key that a value in etcd names in its prefix. The returned key has
+// no fingerprint. KeyOf is the inverse of StorageKey.Prefix.
 func KeyOf(value []byte) StorageKey {
 	const longestPrefix = 300
 	rest, encrypted := strings.CutPrefix(string(value[:min(len(value), longestPrefix)]), fact.EncryptedPrefix)
@@ -54,8 +54,8 @@ func (k StorageKey) Decrypt(secret, value []byte) ([]byte, bool) {
 	return nil, false
 }
 
-// decryptAESCBC decrypts data. CBC has no authentication, so a wrong key can be detected only by
-// checking the decrypted bytes.
+// decryptAESCBC decrypts an AES-CBC value. CBC does not detect a wrong key, so the function checks
+// that the result has valid padding and begins like a Kubernetes object.
 func decryptAESCBC(secret, data []byte) ([]byte, bool) {
 	block, err := aes.NewCipher(secret)
 	if err != nil || len(data) < 2*aes.BlockSize || len(data)%aes.BlockSize != 0 {

@@ -29,12 +29,13 @@ type Authority struct {
 	// Encrypt is true if the private key file should be encrypted. Encrypted is true if the file is
 	// already encrypted.
 	Encrypt, Encrypted bool
-	// Stage is the rotation stage to reach, or "" for none.
+	// Stage is the stage of a CA or key rotation that this apply performs, or "" if there is no
+	// rotation.
 	Stage Stage
 }
 
-// Stage is a stage in the rotation of a CA or signing key. The next stage may begin only after all
-// hosts have received the changes of this one.
+// Stage is one stage in the rotation of a CA or signing key. A stage may begin only after all hosts
+// have received the changes of the previous stage.
 type Stage string
 
 // The rotation stages, in order.
@@ -57,8 +58,8 @@ func (s Stage) fields() []Field {
 	return nil
 }
 
-// Ends returns the CA's expiry time. ok is false if the CA does not exist yet, or if a is a bare
-// key pair.
+// Ends returns the CA's expiry time. The second result is false if the CA does not exist yet, or if
+// the Authority is a key pair without a certificate.
 func (a Authority) Ends() (end time.Time, ok bool) {
 	if a.CommonName == "" || len(a.Certificate) == 0 {
 		return time.Time{}, false
@@ -117,18 +118,19 @@ func (a Authority) Diff(fact.Set) (Change, error) {
 	return change, nil
 }
 
-// Part selects which part of an Authority's key material a file contains.
+// Part selects what an AuthorityFile contains, such as a CA's certificate or its private key.
 type Part string
 
-// The parts.
+// The possible contents of an AuthorityFile.
 const (
 	PartCertificate Part = "certificate"
 	PartPrivateKey  Part = "private key"
 	PartPublicKey   Part = "public key"
-	// PartBundle is the CA certificate with its chain up to the root. It is used to verify servers,
-	// because some clients accept only a root as a trust anchor. Client certificates are verified
-	// with PartCertificate instead: the root may have other intermediate CAs, which the cluster
-	// must not trust.
+	// PartBundle is the CA certificate with its chain up to the root CA. It is used to verify
+	// servers, because some clients accept only a root CA as a trust anchor.
+	//
+	// Client certificates must be verified with PartCertificate instead. Trusting the root would
+	// also accept clients that the root's other intermediate CAs have signed.
 	PartBundle Part = "certificate with its chain"
 	// PartOwn is only the CA's own certificate, without other CAs that are also trusted.
 	PartOwn Part = "own certificate"
@@ -168,8 +170,8 @@ func (f AuthorityFile) Own() Ownership {
 }
 
 func (f AuthorityFile) Queries() []fact.Query {
-	// Fetch the content of a certificate or public key that differs, to learn which keys the host
-	// trusts.
+	// If a certificate or public key differs from the desired one, also fetch its content. The
+	// content shows which keys the host currently trusts.
 	return []fact.Query{{Kind: fact.KindFile, Name: f.Path, WantSHA256: f.SHA256, Content: !f.Secret()}}
 }
 

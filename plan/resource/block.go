@@ -41,8 +41,9 @@ func (b Block) Markers() (begin, end string) {
 	return "# BEGIN kinstall " + b.Name, "# END kinstall " + b.Name
 }
 
-// Splice returns content with the block replaced in place, or appended if it is missing. An empty
-// b.Content removes the block. All other bytes are preserved.
+// Splice takes a file's content and returns it with this block inserted. An existing block is
+// replaced in place; otherwise the block is appended. If b.Content is empty, the block is removed.
+// The rest of the file is unchanged.
 func (b Block) Splice(content string) (string, error) {
 	begin, end := b.Markers()
 	before, _, after, found, err := cutBlock(content, begin, end)

@@ -14,8 +14,8 @@ import (
 )
 
 // Certificate is the specification of a leaf certificate. Diff compares the certificate on the host
-// with the specification. An apply generates a new key and certificate, and writes the key first.
-// Both are stored only on the host.
+// with the specification. To issue the certificate, an apply generates a new private key, and
+// writes the key before the certificate. The key and the certificate are stored only on the host.
 type Certificate struct {
 	Path         string // of the PEM certificate
 	KeyPath      string // of the PEM private key
@@ -53,7 +53,8 @@ func (c Certificate) KeyOwn() Ownership { return c.KeyOwnership.withDefaults(0o6
 // Own is the certificate's ownership.
 func (c Certificate) Own() Ownership { return Ownership{}.withDefaults(0o644) }
 
-// Queries never fetches the content of the private key.
+// Queries requests the content of the certificate, but only the metadata and digest of the private
+// key file.
 func (c Certificate) Queries() []fact.Query {
 	return []fact.Query{
 		{Kind: fact.KindFile, Name: c.Path, Content: true},
@@ -61,8 +62,8 @@ func (c Certificate) Queries() []fact.Query {
 	}
 }
 
-// InputDigest returns a digest only if the certificate on the host does not need to be issued or
-// reissued.
+// InputDigest returns the digest of the certificate on the host. It returns false if the
+// certificate must be issued or reissued, because the new digest is not known in advance.
 func (c Certificate) InputDigest(facts fact.Set) (string, bool) {
 	change, err := c.Diff(facts)
 	if err != nil || change.Action == Create || change.Action == Replace {
@@ -117,8 +118,9 @@ func describeCertificate(cn string, organization, names, addresses, usages []str
 	return b.String()
 }
 
-// describe formats a certificate found on a host in the same way as Text. cert is nil if the file
-// could not be parsed. layout is the time format for the dates.
+// describe formats a certificate from a host in the same format as Certificate.Text. A nil
+// certificate stands for a file that could not be parsed. The last argument is the time layout for
+// the validity dates.
 func (c Certificate) describe(cert *x509.Certificate, layout string) string {
 	if cert == nil {
 		return "not a certificate\n"
@@ -129,7 +131,8 @@ func (c Certificate) describe(cert *x509.Certificate, layout string) string {
 
 func sorted(s []string) []string { return slices.Sorted(slices.Values(s)) }
 
-// Diff checks expiry against the host's clock at the time of observation.
+// Diff compares the certificate on the host with the specification. To check expiry, it uses the
+// time that the host's clock showed when the facts were collected.
 func (c Certificate) Diff(facts fact.Set) (Change, error) {
 	found, err := facts.File(c.Path)
 	if err != nil {
@@ -208,10 +211,11 @@ func ended(content []byte, facts fact.Set) bool {
 	return err == nil && cert.NotAfter.Before(facts.Host.Time)
 }
 
-// judge returns the reasons to reissue cert at the given time. issuedHere is true if cert is
-// exactly the certificate that kinstall recorded. In that case judge compares the issuer's key ID
-// and does not verify the signature. With thousands of hosts, verifying signatures would take
-// longer than the rest of the plan.
+// judge returns the reasons to reissue cert at the given time.
+//
+// issuedHere is true if cert has the digest that kinstall recorded when it issued the certificate.
+// The function then only compares the issuer's key ID, and skips the signature check. With
+// thousands of hosts, signature checks would take longer than the rest of the plan.
 func (c Certificate) judge(cert *x509.Certificate, now time.Time, issuedHere bool) []Reason {
 	var reasons []Reason
 	if cert.Subject.CommonName != c.CommonName {
@@ -238,8 +242,9 @@ func (c Certificate) judge(cert *x509.Certificate, now time.Time, issuedHere boo
 			reasons = append(reasons, Reason{Drift, "not issued by CA " + c.Authority})
 		}
 	} else {
-		// A certificate never outlives its CA, so a renewed one would expire on the same day. The
-		// CA's expiry is reported separately.
+		// A certificate can't be valid longer than its CA. If it already expires together with the
+		// CA, renewing it would not extend it, so don't renew. The CA's expiry is reported
+		// separately.
 		withIssuer = !cert.NotAfter.Before(issuer.NotAfter)
 	}
 	switch left := cert.NotAfter.Sub(now); {
@@ -254,8 +259,8 @@ func (c Certificate) judge(cert *x509.Certificate, now time.Time, issuedHere boo
 	return reasons
 }
 
-// issuedBefore reports whether cert was signed by a CA that is still trusted but is not the current
-// signer.
+// issuedBefore reports whether cert was signed by a CA that is still trusted, but no longer signs
+// new certificates. c.Issuer lists such CAs after the current one.
 func (c Certificate) issuedBefore(cert *x509.Certificate) bool {
 	_, rest, err := firstCertificate(c.Issuer)
 	for err == nil {
@@ -296,8 +301,8 @@ func (c Certificate) issuerName(cert *x509.Certificate) string {
 	return cert.Issuer.CommonName
 }
 
-// fits reports whether the found usages match the specification. An external signer may add more
-// usages.
+// fits reports whether a certificate's extended key usages match the specification. A certificate
+// from an external signer may have additional usages.
 func (c Certificate) fits(found []string) bool {
 	if c.Remote {
 		return !slices.ContainsFunc(c.Usages(), func(u string) bool { return !slices.Contains(found, u) })

@@ -67,7 +67,8 @@ func (a *testCA) renew(t *testing.T, end time.Time) {
 	a.pem = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
-// issue signs a certificate that matches the specification, after applying edit.
+// issue signs a certificate that matches the test's specification. The optional function can modify
+// the template before it is signed.
 func (a testCA) issue(t *testing.T, edit func(*x509.Certificate)) string {
 	t.Helper()
 	template := &x509.Certificate{
@@ -124,7 +125,7 @@ func TestCertificateDiff(t *testing.T) {
 		spec    resource.Certificate
 		cert    string                // "" if the file is missing
 		edit    func(c, k *fact.File) // modifies the observed certificate and key
-		record  *fact.Record          // nil means that the record matches the observed certificate and key
+		record  *fact.Record          // the state file entry; nil means an entry that matches the certificate and key on the host
 		unknown bool                  // the state file has no record
 		want    resource.Action
 		reasons []resource.Reason

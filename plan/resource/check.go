@@ -27,20 +27,21 @@ const (
 	// request goes through the load balancer on Host instead.
 	CheckEndpoint CheckKind = "endpoint"
 	// CheckVirtualAddress passes if exactly one load balancer host has the virtual IP, and /readyz
-	// answers there. Host is set during a rolling update. Several hosts may then have the virtual
-	// IP, because that can happen until all hosts are updated.
+	// answers at that address. During a rolling update, Check.Host is set and the check also
+	// accepts several hosts with the virtual IP. That state can last until all hosts are updated.
 	CheckVirtualAddress CheckKind = "virtual-address"
 	// CheckVirtualAddressWithout passes if a host other than Host could take over the virtual IP.
 	CheckVirtualAddressWithout CheckKind = "virtual-address-without"
-	// CheckTakenUp passes if the kubelet on Host has synced the static pod of Process: the kubelet
-	// has either restarted the pod or adopted it unchanged.
+	// CheckTakenUp passes if the kubelet on Check.Host has synced the static pod in Check.Process.
+	// That means that the kubelet has either restarted the pod or kept it running unchanged.
 	CheckTakenUp CheckKind = "taken-up"
 	// CheckNode passes if the node is Ready, and its kubelet has reported that since its last
 	// start.
 	CheckNode CheckKind = "node"
-	// CheckReachable compares pod connectivity before and after a network change. If Host is "", it
-	// records which hosts' pods reach each other. If Host is set, it passes when the pods on Host
-	// have the recorded connectivity again.
+	// CheckReachable compares pod connectivity before and after a network change. Before the
+	// change, it runs with an empty Check.Host and records which hosts' pods can reach each other.
+	// After the change, it runs with Check.Host set. It then passes when the pods on that host have
+	// the recorded connectivity again.
 	CheckReachable CheckKind = "reachable"
 	// CheckLearnt passes if the network's daemon has installed a route from every host to the pods
 	// of every other host.
@@ -95,8 +96,8 @@ type Check struct {
 	URL string
 	// Addon is the name of the add-on that CheckAddon checks.
 	Addon string
-	// OldPort is the previous port on which the load balancer on Host may still listen, for
-	// CheckEndpoint. It is 0 if the port does not change.
+	// OldPort applies to CheckEndpoint when the load balancer's port changes. It is the previous
+	// port, on which the load balancer may still listen. It is 0 if the port does not change.
 	OldPort int
 	// Text describes the condition: "3 members healthy, one leader".
 	Text string

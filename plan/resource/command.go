@@ -10,8 +10,9 @@ import (
 // Command is a user-defined shell script that runs on a host as root.
 type Command struct {
 	Name, Script string
-	// Unless is a read-only script. If it succeeds, the command is skipped. If Unless is "", the
-	// command runs once, and again whenever Script changes.
+	// Unless is a shell script that tests whether the command is needed, and must change nothing.
+	// If it succeeds, the command is skipped. Without this test, the command runs once, and again
+	// whenever its script changes.
 	Unless string
 }
 
@@ -47,7 +48,7 @@ func (c Command) Diff(facts fact.Set) (Change, error) {
 		return Change{}, err
 	case slices.Contains(code, "0"):
 		return done, nil
-	case slices.Contains(code, "124"), slices.Contains(code, "137"): // timeout(1)
+	case slices.Contains(code, "124"), slices.Contains(code, "137"): // the exit codes of timeout(1) when the time limit is reached
 		return Change{}, fmt.Errorf("its condition did not finish within %d s: %s", UnlessSeconds, c.Unless)
 	}
 	run.because(driftOrMissing(facts, c.ID()), "runs unless: "+c.Unless)

@@ -18,12 +18,13 @@ const (
 )
 
 // configTests maps each test to its command. A command must change nothing, and must exit with 0
-// for a valid configuration. For an invalid configuration it must print the error, so HAProxy runs
-// without -q.
+// for a valid configuration. For an invalid configuration it must print the error. HAProxy
+// therefore runs without -q, which would hide the error.
 var configTests = map[ConfigTest][]string{
 	NginxTest:      {"nginx", "-t", "-q"},
 	KeepalivedTest: {"/usr/local/lib/kinstall/keepalived.sh", "test"},
-	// Use the service's configuration files. The user may add more in /etc/default/haproxy.
+	// Test the configuration files that the haproxy service loads. The user may add further files
+	// to the service in /etc/default/haproxy.
 	HAProxyTest:      {"haproxy", "-c", "-f", "/etc/haproxy/haproxy.cfg", "-f", "/etc/haproxy/kinstall.cfg"},
 	LocalHAProxyTest: {"haproxy", "-c", "-f", "/etc/haproxy/kinstall-local.cfg"},
 }

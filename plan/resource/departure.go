@@ -2,16 +2,17 @@ package resource
 
 import "github.com/kinstall/kinstall/plan/fact"
 
-// Host records that kinstall manages a host. Control-plane nodes store the record (see
-// plan.ControlPlane), so that kinstall notices when the host is removed from the inventory.
+// Host is an entry in the state files of the control-plane nodes (see plan.ControlPlane) that marks
+// a host as managed by kinstall. With this entry, kinstall notices when the host is removed from
+// the inventory.
 type Host struct{ Name string }
 
 func (h Host) ID() ID { return NewID(KindHost, h.Name) }
 
 func (h Host) Queries() []fact.Query { return nil }
 
-// Diff never reports a change. The plan itself fills in the record, which holds the host's
-// connection settings.
+// Diff never reports a change, because nothing is installed for this resource. Package plan writes
+// the host's connection settings into the state file entry.
 func (h Host) Diff(fact.Set) (Change, error) { return Change{Action: NoOp}, nil }
 
 // Drain evicts the pods from a node that is being removed. The node stays cordoned.

@@ -10,16 +10,17 @@ import (
 type Directory struct {
 	Path string
 	Ownership
-	// Unit is the service that stores its data here, or "". The service runs as the system user
-	// Owner. That user and a group of the same name are created if they are missing.
+	// Unit is the service that stores its data in the directory, or "". The service runs as the
+	// directory's owner. That system user and a group of the same name are created if they are
+	// missing.
 	//
-	// Owner must own everything in the directory, but Diff checks only the subdirectories in Inner,
-	// which the service creates. The directory is an input of the unit, so its owner is changed
-	// during the unit's rolling update, while the service is stopped.
+	// The user must own every file in the directory, but Diff checks only the subdirectories listed
+	// in the field Inner, which the service creates. A change of owner restarts the service in a
+	// rolling update, and the files get their new owner while the service is stopped.
 	Unit  string
 	Inner []string // "/var/lib/etcd/member"
-	// Like is the service's default data directory. Path gets the SELinux labels that the policy
-	// defines for that default directory.
+	// Like is the service's default data directory. The SELinux policy defines labels for that
+	// default path, and kinstall gives the same labels to this directory.
 	Like string
 }
 
@@ -39,7 +40,8 @@ func (d Directory) Queries() []fact.Query {
 // InputDigest covers only the ownership, because the unit manages the contents itself.
 func (d Directory) InputDigest(fact.Set) (string, bool) { return d.Own().digest(), true }
 
-// AsFound returns the directory with its observed ownership, and false if it does not exist.
+// AsFound returns a copy of d with the owner and mode that the directory currently has on the host.
+// It returns false if the directory does not exist.
 func (d Directory) AsFound(facts fact.Set) (Directory, bool) {
 	found, err := facts.File(d.Path)
 	if err != nil || !found.Exists {

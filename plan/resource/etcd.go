@@ -15,8 +15,8 @@ import (
 type EtcdKey struct {
 	Key   string // the whole key: "/coreos.com/network/config"
 	Value string // written if the key is missing or differs
-	// Fields lists the JSON fields that must match Value. Other fields belong to the program that
-	// uses the key. If Fields is empty, all fields must match.
+	// Fields lists the JSON fields that must be equal in etcd and in k.Value. The program that uses
+	// the key may change the other fields. If the list is empty, all fields must be equal.
 	Fields []string
 }
 
@@ -54,7 +54,8 @@ func (e EtcdKeys) Queries() []fact.Query {
 // EtcdWrite is a write to one key. An empty After deletes the key.
 type EtcdWrite struct{ Key, Before, After string }
 
-// Writes returns the writes that turn the found keys into the desired ones, sorted by key.
+// Writes takes the keys and values that etcd currently has, and returns the writes that produce the
+// desired keys. The writes are sorted by key.
 func (e EtcdKeys) Writes(found map[string]string) []EtcdWrite {
 	var writes []EtcdWrite
 	wanted := map[string]bool{}

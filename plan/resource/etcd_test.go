@@ -31,7 +31,7 @@ func TestEtcdKeys(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name    string
-		found   map[string]string // nil if the keys were not observed
+		found   map[string]string // the keys in etcd; nil if etcd did not answer
 		action  Action
 		reasons []Reason
 		fields  []Field

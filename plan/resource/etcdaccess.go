@@ -29,8 +29,8 @@ type EtcdAccess struct {
 	// Enabled turns on authentication. Without it, there are no users, and every certificate signed
 	// by the etcd CA has full access.
 	Enabled bool
-	Users   map[string]string           // role by user
-	Roles   map[string][]fact.EtcdGrant // grants by role; the root role needs none
+	Users   map[string]string           // maps each user to its role
+	Roles   map[string][]fact.EtcdGrant // maps each role to its permissions; the root role needs none
 	// Own is the user that kinstall connects as. Authentication is enabled only after this user has
 	// the root role.
 	Own string
@@ -126,7 +126,8 @@ func (a EtcdAccess) extra(found fact.EtcdAccess) (steps []EtcdAccessStep) {
 			continue
 		}
 		for _, grant := range found.Roles[role] {
-			// A new grant for the same keys replaces the old one, which then needs no revocation.
+			// Don't revoke a permission if a desired permission covers the same keys. Granting the
+			// desired one has already replaced it.
 			if !slices.ContainsFunc(wanted, grant.SameKeys) {
 				steps = append(steps, EtcdAccessStep{Action: EtcdRoleRevoke, Role: role, Grant: grant})
 			}

@@ -94,8 +94,8 @@ func TestEtcdAccessDiff(t *testing.T) {
 	}
 }
 
-// If a run is killed after any number of requests, no client is locked out, and the next run
-// completes the rest.
+// If an apply is killed after any number of requests to etcd, no client is locked out. The next
+// apply sends the remaining requests.
 func TestEtcdAccessInterrupted(t *testing.T) {
 	wanted := wantedAccess()
 	starts := map[string]fact.EtcdAccess{"an etcd of before": {}, "a stranger": asWanted(), "a lost role": asWanted()}
@@ -136,7 +136,8 @@ func TestEtcdAccessDetectsLockout(t *testing.T) {
 	}
 }
 
-// carryOut returns etcd's access control after the given requests.
+// carryOut simulates etcd. It applies the requests to the given users and roles, and returns the
+// result.
 func carryOut(before fact.EtcdAccess, steps []EtcdAccessStep) fact.EtcdAccess {
 	found := fact.EtcdAccess{Enabled: before.Enabled, Users: map[string][]string{}, Roles: map[string][]fact.EtcdGrant{}}
 	for user, roles := range before.Users {

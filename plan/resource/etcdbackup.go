@@ -7,10 +7,11 @@ type EtcdBackup struct {
 	Directory string
 	// Label names the change in the snapshot's file name: "upgrade-1.36.3".
 	Label string
-	// Before describes the change for people: "the upgrade".
+	// Before names the upcoming change in messages, such as "the upgrade".
 	Before string
-	// Script takes the snapshot, and expects Label as its argument. It is sent with the
-	// step, because the copy on the host may be from an earlier version of kinstall.
+	// Script is the shell script that takes the snapshot. Its argument is the value of Label.
+	// kinstall sends the script with each step, because the copy that is installed on the host may
+	// be from an earlier version.
 	Script string
 }
 

@@ -18,13 +18,13 @@ type Snapshot struct {
 	Size     int64  // in bytes
 	Revision int64  // 0 if it is not known
 	Taken    string // time of the snapshot, for display; "" if it is not known
-	// Seen is a revision that clients may have seen after the snapshot was taken, or 0 if none is
-	// known.
+	// Seen is an etcd revision, newer than the snapshot, that clients may already have read. It is
+	// 0 if no such revision is known.
 	Seen int64
-	// Path is the backup file, for hints.
+	// Path is the path of the backup file. It is used in hints to the user.
 	Path string
-	// Contents describes the keys and versions that the data depends on. It is nil if the database
-	// could not be read.
+	// Contents describes the encryption keys, CAs and software versions that the snapshot's data
+	// depends on. It is nil if the snapshot's database could not be read.
 	Contents *SnapshotContents
 	// AllowOtherCluster accepts a backup that shares no CA with the cluster.
 	AllowOtherCluster bool
@@ -39,8 +39,8 @@ func (s Snapshot) String() string {
 	return revision + ", taken " + cmp.Or(s.Taken, "at an unknown time")
 }
 
-// EtcdSnapshot stages a member's restored data next to its current data. etcd keeps running
-// meanwhile.
+// EtcdSnapshot restores a snapshot into a staging directory next to an etcd member's current data.
+// etcd keeps running with its current data until EtcdRestore swaps the directories.
 type EtcdSnapshot struct {
 	Snapshot Snapshot
 	Name     string              // name of the member
@@ -109,15 +109,15 @@ func (s EtcdSnapshot) Diff(facts fact.Set) (Change, error) {
 // EtcdRestore stops a member, moves its data aside and moves the staged data into place.
 type EtcdRestore struct {
 	EtcdSnapshot
-	// Now describes etcd's current data, or is "" if that is not known.
+	// Now describes etcd's current data for display in a plan. It is "" if that data is not known.
 	Now string
 }
 
 // Aside returns the directory where the previous data is kept.
 func (r EtcdRestore) Aside() string { return EtcdBefore(r.Directory, r.ClusterID()) }
 
-// EtcdBefore returns the path where a restore keeps a member's previous data. cluster is the ID of
-// the restored cluster.
+// EtcdBefore returns the path to which a restore moves an etcd member's previous data. The
+// arguments are the member's data directory and the ID of the restored cluster.
 func EtcdBefore(directory string, cluster uint64) string {
 	return fmt.Sprintf("%s/member.before-%x", directory, cluster)
 }

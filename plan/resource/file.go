@@ -11,7 +11,7 @@ import (
 
 // Ownership is the owner, group and mode of a path.
 type Ownership struct {
-	Mode  uint32 // permission bits; 0 means the kind's default
+	Mode  uint32 // permission bits; 0 means the default for the type of resource
 	Owner string // "" means root
 	Group string // "" means root
 }
@@ -29,7 +29,8 @@ func (o Ownership) withDefaults(mode uint32) Ownership {
 	return o
 }
 
-// fieldsOfNew returns the fields to show for a new path with this ownership.
+// fieldsOfNew returns the mode and owner that a plan shows for a file or directory that will be
+// created. It omits the owner if that is root:root.
 func (o Ownership) fieldsOfNew() []Field {
 	fields := []Field{{Name: "mode", After: fmt.Sprintf("%04o", o.Mode)}}
 	if o.Owner != "root" || o.Group != "root" {
@@ -57,13 +58,14 @@ func (o Ownership) digest() string {
 	return "0000"[min(len(mode), 4):] + mode + " " + o.Owner + ":" + o.Group
 }
 
-// Record returns the state record for files with this ownership. digests maps each path to its
-// content digest.
+// Record returns the state file entry for files with this ownership. The argument maps each file's
+// path to the digest of its content.
 func (o Ownership) Record(digests map[string]string) fact.Record {
 	return fact.Record{Digest: o.digest(), Files: digests}
 }
 
-// compareOwnership records any differences in mode and owner in the given Change.
+// compareOwnership compares a file's mode and owner on the host with the desired ones. It adds each
+// difference, with its reason, to the given Change.
 func compareOwnership(change *Change, facts fact.Set, id ID, want Ownership, found fact.File) {
 	fields := want.fields(found)
 	if len(fields) == 0 {
@@ -93,10 +95,11 @@ type File struct {
 	// files, the test reads the other files from the host. The test is skipped if the program is
 	// not installed yet.
 	Test ConfigTest
-	// Packages lists packages that may install their own file at Path. The apply that installs such
-	// a package also replaces that file.
+	// Packages lists distribution packages that may install their own file at the same path. When
+	// an apply installs such a package, it also overwrites the package's file with this one.
 	Packages []string
-	// Elsewhere maps a distribution family to the file that is used there instead of this one.
+	// Elsewhere holds variants of the file, by family of Linux distributions. A host of a listed
+	// family gets the variant instead of this file.
 	Elsewhere map[string]File
 }
 
@@ -150,8 +153,8 @@ func (f File) Diff(facts fact.Set) (Change, error) {
 	return change, err
 }
 
-// diffContent compares the file at path with the desired content and ownership. digest is the
-// SHA-256 of the desired content.
+// diffContent compares the file at the given path with the desired content and ownership. The
+// caller also passes the SHA-256 of the desired content.
 func diffContent(facts fact.Set, id ID, path, want, digest string, own Ownership, sensitive bool) (Change, error) {
 	found, err := facts.File(path)
 	if err != nil {

@@ -62,9 +62,9 @@ func (r FirewallRule) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// PolicyRules are the firewall rules that kube-router creates to enforce network policies. Like
-// Link, the resource exists only for cleanup: after kube-router is removed, its rules would keep
-// rejecting packets.
+// PolicyRules stands for the firewall rules that kube-router creates to enforce network policies.
+// kinstall never creates these rules. It tracks them only to delete them when kube-router is
+// removed, because they would otherwise keep rejecting packets.
 type PolicyRules struct{}
 
 func (PolicyRules) ID() ID { return NewID(KindPolicyRules, "kube-router") }

@@ -41,7 +41,8 @@ func (z FirewalldZone) Queries() []fact.Query {
 	return []fact.Query{{Kind: fact.KindCondition, Name: "firewalld", Script: firewalldScript, Args: []string{FirewalldName, FirewalldPolicyName}}}
 }
 
-// On returns the zone without the sources that already belong to other zones on the host.
+// On returns the zone as it must be configured on one host. It omits source addresses that belong
+// to other zones there, because firewalld allows a source in only one zone.
 func (z FirewalldZone) On(facts fact.Set) FirewalldZone {
 	lines, _ := facts.Condition("firewalld")
 	z.Sources = slices.DeleteFunc(slices.Clone(z.Sources), func(source string) bool { return slices.Contains(lines, "taken "+source) })

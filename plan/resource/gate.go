@@ -4,18 +4,18 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Gate is a health check that must pass before its dependent steps start. It changes nothing, and
-// runs only if one of its dependencies changes.
+// Gate is a step that runs a health check. The steps that depend on it start only after the check
+// passes. It changes nothing, and runs only if a step that it depends on makes a change.
 type Gate struct {
 	Check
-	// Watches lists processes to monitor during the wait. If one of them fails, the wait ends
-	// early.
+	// Watches lists processes to monitor while kinstall waits for the check to pass. If one of
+	// these processes fails, kinstall stops waiting.
 	Watches []Process
-	// Without lists the etcd members on skipped hosts. CheckEtcd does not query these members, but
-	// still requires a healthy quorum.
+	// Without lists the etcd members on hosts that this apply skips. CheckEtcd does not query these
+	// members, but still requires a healthy quorum.
 	Without []string
-	// Asks lists queries to the cluster. Their answers show at plan time whether the check would
-	// currently fail.
+	// Asks lists queries that are sent to the cluster during planning. Their answers show whether
+	// the health check would currently fail.
 	Asks []fact.Query
 }
 
@@ -28,5 +28,5 @@ func (g Gate) ID() ID {
 
 func (g Gate) Queries() []fact.Query { return g.Asks }
 
-// Diff reports no change. Package plan decides whether the gate runs.
+// Diff never reports a change. Package plan decides whether the health check runs.
 func (g Gate) Diff(fact.Set) (Change, error) { return Change{Action: NoOp}, nil }

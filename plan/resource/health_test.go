@@ -92,8 +92,8 @@ func TestUnitHealth(t *testing.T) {
 	})
 }
 
-// The record of an up-to-date unit identifies its process, so that the next plan can detect a
-// different process.
+// The state file entry of an up-to-date unit identifies the unit's process, so that the next plan
+// can detect a restart.
 func TestUnitRecordsItsProcess(t *testing.T) {
 	config := resource.File{Path: "/etc/a.conf", Content: "config"}
 	u := resource.Unit{Name: "a.service", Inputs: []resource.Input{config}}

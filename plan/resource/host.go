@@ -13,7 +13,7 @@ type Hostname struct{ Name string }
 
 func (h Hostname) ID() ID { return NewID(KindHostname, h.Name) }
 
-// Queries returns nothing, because the hostname is always observed.
+// Queries returns no queries, because kinstall always collects the hostname from every host.
 func (h Hostname) Queries() []fact.Query { return nil }
 
 func (h Hostname) Diff(facts fact.Set) (Change, error) {
@@ -41,8 +41,8 @@ func (s Sysctl) Queries() []fact.Query {
 	return []fact.Query{{Kind: fact.KindSysctl, Name: s.Key}}
 }
 
-// Allows reports whether value satisfies the setting. It compares field by field, because the
-// kernel separates fields with tabs.
+// Allows reports whether the kernel's current value satisfies the setting. A value may have several
+// fields, which the kernel separates with tabs, so differences in whitespace are ignored.
 func (s Sysctl) Allows(value string) bool {
 	if s.AtLeast {
 		wanted, err := strconv.ParseUint(s.Value, 10, 64)
@@ -69,8 +69,9 @@ func (s Sysctl) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// compareRecord adds the reason for the change: Drift if the host has changed, or Intent if the
-// inventory has changed. It is for resource kinds whose record is a single value.
+// compareRecord adds the reason for a change, by comparing the desired value with the value in the
+// host's state file. If they are equal, the host has changed (Drift). If they differ, the inventory
+// has changed (Intent). Use it for resources whose state is a single value.
 func (c *Change) compareRecord(facts fact.Set, id ID, wanted string) {
 	switch record, known := recorded(facts, id); {
 	case !known:

@@ -37,7 +37,7 @@ func (i Image) Diff(facts fact.Set) (Change, error) {
 	change := Change{Action: NoOp, Record: fact.Record{Digest: i.SHA256}}
 	if known && record.Digest == i.SHA256 {
 		if change.Record.Content = record.Content; record.Content == "" {
-			change.Record.Content = found.Digest // not recorded yet, so record the current digest
+			change.Record.Content = found.Digest // the state file has no image digest yet, so store the current one
 		}
 	}
 	switch {

@@ -6,7 +6,8 @@ import "maps"
 // printed in plans, so their values must never change.
 type Kind string
 
-// The kinds. Each has its Descriptor in the table below.
+// The types of resources. Each trailing comment names the Go type. Each constant also needs an
+// entry in the table descriptors.
 const (
 	// On a host.
 	KindFile          Kind = "file"          // File
@@ -74,56 +75,61 @@ const (
 	KindHost Kind = "host" // Host
 )
 
-// Scope specifies where the resources of a kind exist and where they are recorded.
+// Scope specifies where a type of resource exists, and which state files list it.
 type Scope string
 
 // The scopes.
 const (
 	ScopeHost         Scope = ""              // on one host, and recorded in its state file
 	ScopeCluster      Scope = "cluster"       // cluster-wide, and recorded on all control-plane nodes (see plan.ControlPlane)
-	ScopeControlPlane Scope = "control plane" // only a record on all control-plane nodes, without a resource behind it
+	ScopeControlPlane Scope = "control plane" // only an entry in the state files of all control-plane nodes; nothing is installed
 	ScopeOperator     Scope = "operator"      // on the local machine, which has no state file
 )
 
-// Descriptor holds the properties of a kind. Package provision applies and removes resources.
+// Descriptor holds the properties of one type of resource. The code that applies and removes
+// resources is in package provision.
 type Descriptor struct {
 	Scope Scope
-	// Removable is true if a resource is deleted when the inventory no longer has it. Resources of
-	// other kinds are never recorded, or only lose their record. They are kept because the host may
-	// now rely on them (packages, kernel parameters, the hostname), or because they may hold data
-	// (directories).
+	// Removable is true if kinstall deletes a resource of this type when the inventory no longer
+	// has it. If it is false, kinstall only removes the resource's entry from the state file, if
+	// there is one. Packages, kernel parameters and the hostname are kept because the host may now
+	// rely on them. Directories are kept because they may hold data.
 	Removable bool
-	// Shared is true if several components of one host may add the same resource. Their
-	// dependencies are then merged.
+	// Shared is true if several components may add the same resource to one host. The plan then has
+	// a single step for the resource, with the dependencies of all of them.
 	Shared bool
-	// RecordAtOnce is true if the state file is written right after each step of this kind. Such
-	// steps are too slow or too disruptive to repeat after a crash.
+	// RecordAtOnce is true if the state file is written immediately after each step for this type
+	// of resource. Such steps are too slow or too disruptive to repeat after a crash.
 	RecordAtOnce bool
-	// StartedBy is the action that restarts a daemon of this kind. Daemons are deleted before the
-	// resources that they use or would recreate. StartedBy is "" for kinds that are not daemons. It
-	// is also "" for static pods, which the kubelet stops when their manifest is deleted.
+	// StartedBy is set for resources that run a daemon, and is the action that restarts the daemon.
+	// A daemon is deleted before the resources that it uses or would recreate.
+	//
+	// The field is "" for all other resources. It is also "" for static pods, because the kubelet
+	// stops them when their manifest is deleted.
 	StartedBy Action
 
-	// CutsOff is true if a change may make the host unreachable for kinstall. Such steps have an
-	// automatic rollback (see plan.Item.RevertsItself). Daemons with this risk are recognized by
-	// name instead.
+	// CutsOff is true if a change to such a resource may make the host unreachable for kinstall.
+	// These changes have an automatic rollback (see plan.Item.RevertsItself). Some daemons have the
+	// same risk, but kinstall recognizes those by their names, not by this field.
 	CutsOff bool
 
-	// CarriesPods is true if the resources carry pod traffic between hosts, in any pod network.
-	// Daemons that carry pod traffic are recognized by name instead.
+	// CarriesPods is true if such resources carry pod traffic between hosts, in any pod network.
+	// Some daemons also carry pod traffic, but kinstall recognizes those by their names, not by
+	// this field.
 	CarriesPods bool
-	// Remade is true if a running daemon would recreate the resource, which is therefore deleted
-	// after that daemon. For a cluster-wide kind, the daemon may be on any host.
+	// Remade is true if a running daemon would recreate the resource. kinstall therefore deletes
+	// the daemon first. If the resource is cluster-wide, the daemon may run on any host.
 	Remade bool
-	// Outlasts is true if other hosts may still use the resource after its own host has moved to a
-	// new pod network. The resource is deleted when all hosts have moved.
+	// Outlasts applies during a migration to a new pod network. It is true if other hosts may still
+	// use the resource after its own host has migrated. The resource is then deleted only after all
+	// hosts have migrated.
 	Outlasts bool
 }
 
-// Program reports whether resources of the kind are daemons.
+// Program reports whether resources of this type run a daemon.
 func (d Descriptor) Program() bool { return d.StartedBy != "" }
 
-// descriptors has one entry for each kind.
+// descriptors holds the properties of every type of resource.
 var descriptors = map[Kind]Descriptor{
 	KindFile:               {Removable: true},
 	KindDirectory:          {Shared: true},
@@ -173,8 +179,9 @@ var descriptors = map[Kind]Descriptor{
 	KindObject:   {Scope: ScopeCluster, Removable: true, StartedBy: Update},
 	KindRelease:  {Scope: ScopeCluster, Removable: true},
 	KindEtcdKeys: {Scope: ScopeCluster, Removable: true, CarriesPods: true, Remade: true, Outlasts: true},
-	// Removal only drops the record. Disabling authentication would give full access to
-	// certificates that were issued for limited access.
+	// EtcdAccess is not Removable: removing it from the plan only deletes its state file entry. If
+	// kinstall disabled authentication instead, certificates that were issued for limited access
+	// would get full access.
 	KindEtcdAccess:  {Scope: ScopeCluster},
 	KindGate:        {Scope: ScopeCluster},
 	KindEtcdLearner: {Scope: ScopeCluster},
@@ -185,12 +192,12 @@ var descriptors = map[Kind]Descriptor{
 	KindHost:        {Scope: ScopeControlPlane, Removable: true},
 }
 
-// Describe returns a kind's descriptor. It returns false for an unknown kind, such as one that
-// another version of kinstall recorded.
+// Describe returns the properties of a type of resource. It returns false for an unknown type,
+// which another version of kinstall may have written to a state file.
 func Describe(kind Kind) (Descriptor, bool) {
 	d, ok := descriptors[kind]
 	return d, ok
 }
 
-// Kinds returns the descriptors of all kinds.
+// Kinds returns the properties of all types of resources.
 func Kinds() map[Kind]Descriptor { return maps.Clone(descriptors) }

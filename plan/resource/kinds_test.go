@@ -14,8 +14,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Every Resource type in this package has its own kind, and every kind has a descriptor. The test
-// finds the types in the source code, so it covers new types automatically.
+// Every Resource type in this package has its own Kind constant, and every Kind has a Descriptor.
+// The test finds the types by parsing the source code, so it covers new types automatically.
 func TestEveryResourceHasADescriptor(t *testing.T) {
 	kinds := kindsOfTypes(t)
 	if len(kinds) < 20 {
@@ -48,8 +48,8 @@ func TestEveryResourceHasADescriptor(t *testing.T) {
 	}
 }
 
-// kindsOfTypes returns the kind of each Resource type, taken from its ID method. An Orphan uses the
-// kind of the original resource.
+// kindsOfTypes parses the package's source code, and returns the Kind that each Resource type uses
+// in its ID method. Orphan has no Kind of its own, because it keeps the ID of the removed resource.
 func kindsOfTypes(t *testing.T) map[string]resource.Kind {
 	t.Helper()
 	sources, err := filepath.Glob("*.go")

@@ -2,11 +2,13 @@ package resource
 
 import "slices"
 
-// fieldLayers names the field that marks an Image's change as a repair of containerd's snapshots.
+// fieldLayers is the name of the Field that RepairLayers adds to a Change. RepairsLayers recognizes
+// a repair by this name.
 const fieldLayers = "layers"
 
-// RepairLayers adds a repair to the change of an Image. Before the import, the repair removes the
-// containerd snapshots whose directories were deleted. containerd then unpacks those layers again.
+// RepairLayers extends the Change of an Image, so that it also repairs deleted image layers. The
+// apply first removes the containerd snapshots whose directories are missing. It then imports the
+// image, and containerd unpacks those layers again.
 func (c *Change) RepairLayers() {
 	if c.Action == NoOp {
 		c.Action = Replace

@@ -31,7 +31,8 @@ type PodMTU struct {
 
 func (m PodMTU) ID() ID { return NewID(KindPodMTU, m.Bridge) }
 
-// Queries returns nothing, because a host's interfaces are always observed.
+// Queries returns no queries, because kinstall always collects the network interfaces of every
+// host.
 func (m PodMTU) Queries() []fact.Query { return nil }
 
 // found returns the MTUs of the bridge and its ports, or nil if the bridge does not exist.
@@ -49,7 +50,7 @@ func (m PodMTU) Diff(facts fact.Set) (Change, error) {
 	wanted := strconv.Itoa(m.MTU)
 	change := Change{Action: NoOp, Record: fact.Record{Digest: wanted}}
 	ports := m.found(facts)
-	others := map[int]int{} // number of interfaces by MTU
+	others := map[int]int{} // maps each wrong MTU to the number of interfaces that have it
 	for _, mtu := range ports {
 		if mtu != m.MTU {
 			others[mtu]++

@@ -9,21 +9,23 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// These annotations record the labels, taints and annotations that kinstall last set on a node. The
-// record is written in the same patch as the entries, so it is correct no matter who applied last,
-// or from which machine. kinstall uses the record to distinguish inventory changes from drift, and
-// to remove only its own entries.
+// These node annotations list the labels, taints and annotations that kinstall last set on the
+// node. kinstall uses the lists to distinguish changes in the inventory from changes on the
+// cluster, and to remove only the labels and taints that it set itself. One patch updates both the
+// node's settings and the lists, so the lists are correct whoever ran the last apply, and from
+// whichever machine.
 //
-// Each value is a sorted, comma-separated list: KEY=VALUE for labels, KEY=VALUE:EFFECT for taints,
-// and KEY=DIGEST for annotations, whose values may contain any character. Older versions of
-// kinstall omitted the values.
+// Each list is sorted and comma-separated. Its elements are KEY=VALUE for labels and
+// KEY=VALUE:EFFECT for taints. For annotations they are KEY=DIGEST, because an annotation's value
+// may contain any character. Older versions of kinstall listed only the keys.
 const (
 	ManagedLabelsAnnotation      = "kinstall.io/managed-labels"
 	ManagedTaintsAnnotation      = "kinstall.io/managed-taints"
 	ManagedAnnotationsAnnotation = "kinstall.io/managed-annotations"
 )
 
-// Managed returns the annotations that record what kinstall sets on a node.
+// Managed returns the kinstall.io/managed-* annotations for the node. They list the labels, taints
+// and annotations that kinstall sets.
 func (n Node) Managed() map[string]string {
 	taints, annotations := []string{}, map[string]string{}
 	for _, t := range n.Taints {
@@ -53,8 +55,8 @@ func joinPairs(pairs map[string]string) string {
 // annotationDigest returns a short digest, long enough to detect a changed value.
 func annotationDigest(value string) string { return SHA256([]byte(value))[:16] }
 
-// setting is the value that kinstall last set for a key. The field known is false if an older
-// version recorded only the key.
+// setting is the value that kinstall last set for a label, taint or annotation. If an older version
+// recorded only the key, the value is unknown and setting.known is false.
 type setting struct {
 	value string
 	known bool
@@ -76,8 +78,9 @@ func readSettings(annotation string) settings {
 	return found
 }
 
-// cause explains why an entry differs from the desired value: the inventory changed, the cluster
-// changed, or both.
+// cause explains why a node's label, taint or annotation differs from the desired value: the
+// inventory changed, the cluster changed, or both. The last argument is false if the node does not
+// have the key at all.
 func (s settings) cause(name, wanted, found string, there bool) (Cause, string) {
 	last, managed := s[name]
 	switch {

@@ -9,19 +9,22 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// EtcdEntry describes a member that must be in etcd's member list before a membership change.
+// EtcdEntry describes an etcd member that the plan expects in etcd's member list when a membership
+// change starts.
 type EtcdEntry struct {
-	// ID is 0 for a member that is added earlier in the same plan, because etcd assigns the ID.
+	// ID is etcd's ID of the member. It is 0 if an earlier step of the same plan adds the member,
+	// because etcd assigns the ID only then.
 	ID       uint64
 	Name     string
 	PeerURLs []string
 	Learner  bool
-	// Replaces is the ID of a member with the same peer URLs that is removed earlier in the same
-	// plan, or 0.
+	// Replaces is the ID of an old member with the same peer URLs, which an earlier step of the
+	// same plan removes. It is 0 if there is no such member.
 	Replaces uint64
 }
 
-// IsOf reports whether the entry refers to member m.
+// IsOf reports whether e describes the etcd member m. The peer URLs must be equal, and so must the
+// IDs. If e has no ID yet, any ID matches except that of the member that e replaces.
 func (e EtcdEntry) IsOf(m fact.EtcdMember) bool {
 	return (e.ID == m.ID || e.ID == 0 && m.ID != e.Replaces) &&
 		slices.Equal(slices.Sorted(slices.Values(e.PeerURLs)), slices.Sorted(slices.Values(m.PeerURLs)))
@@ -71,7 +74,7 @@ func (l EtcdList) Differs(found []fact.EtcdMember) string {
 
 // EtcdLearner adds a member to etcd as a non-voting learner. EtcdVoter promotes it later.
 type EtcdLearner struct {
-	Entry EtcdEntry // without an ID
+	Entry EtcdEntry // the new member; its ID is 0, because etcd has not assigned one yet
 	List  EtcdList
 }
 
@@ -92,7 +95,7 @@ func (l EtcdLearner) Diff(facts fact.Set) (Change, error) {
 
 // EtcdVoter promotes a learner to a voting member after it has caught up with the leader.
 type EtcdVoter struct {
-	Entry EtcdEntry // its ID is 0 if it is added in the same plan
+	Entry EtcdEntry // the learner; its ID is 0 if an earlier step of the same plan adds it
 	List  EtcdList
 }
 
@@ -119,8 +122,9 @@ type EtcdRemoval struct {
 	List   EtcdList
 }
 
-// ID has the form "etcd-member:wudang/8e9e05c52164694d". It includes the member ID as etcdctl
-// prints it, because a new member may join under the same name.
+// ID has the form "etcd-member:wudang/8e9e05c52164694d". The last part is etcd's member ID, as
+// etcdctl prints it. The name alone is not unique, because a new member may join under the same
+// name.
 func (r EtcdRemoval) ID() ID {
 	return NewID(KindEtcdMember, fmt.Sprintf("%s/%x", r.Entry, r.Entry.ID))
 }
@@ -152,11 +156,11 @@ func judgeMember(facts fact.Set, change Change, done func([]fact.EtcdMember) boo
 	return change, nil
 }
 
-// EtcdData moves aside the stale data of a removed etcd member, so that the host can join again.
-// Data that was moved aside earlier is deleted.
+// EtcdData renames the data directory of a removed etcd member, so that the host can join etcd
+// again as a new member. If a renamed directory from an earlier removal exists, it is deleted.
 type EtcdData struct {
 	Directory string // "/var/lib/etcd/member"
-	Unit      string // stopped first, because it may still be using the data
+	Unit      string // etcd's unit, which is stopped first because it may still be using the data
 	Reason    Reason
 }
 

@@ -38,8 +38,8 @@ func TestEtcdListDiffers(t *testing.T) {
 	}
 }
 
-// A membership change depends on the current member list. It is a no-op if an earlier run has
-// already made the change.
+// Adding, promoting or removing an etcd member is compared with etcd's current member list. The
+// step is a no-op if an earlier apply has already made the change.
 func TestEtcdMemberChanges(t *testing.T) {
 	peer := []string{"https://10.0.0.1:2380"}
 	entry := resource.EtcdEntry{Name: "emei", PeerURLs: peer, Replaces: 7}
@@ -50,7 +50,7 @@ func TestEtcdMemberChanges(t *testing.T) {
 	}
 	for name, tt := range map[string]struct {
 		list []fact.EtcdMember
-		want [3]resource.Action // learner, voter, removal
+		want [3]resource.Action // expected actions of EtcdLearner, EtcdVoter and EtcdRemoval
 	}{
 		"nobody":      {nil, [3]resource.Action{resource.Create, resource.Update, resource.NoOp}},
 		"the old one": {[]fact.EtcdMember{{ID: 7, PeerURLs: peer}}, [3]resource.Action{resource.Create, resource.Update, resource.Delete}},

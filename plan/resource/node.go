@@ -16,8 +16,9 @@ type Node struct {
 	Name   string
 	Labels map[string]string
 	Taints []fact.Taint
-	// PodCIDRs has one prefix per address family. They are set only if the node has none. If
-	// PodCIDRs is empty, the node's value is not managed.
+	// PodCIDRs has one prefix for each address family. kinstall sets the prefixes only on a node
+	// that has no pod CIDRs yet. If the list is empty, kinstall does not manage the node's pod
+	// CIDRs.
 	PodCIDRs []string
 	// Annotations are added and updated, but never removed from the node.
 	Annotations map[string]string
@@ -96,7 +97,7 @@ func (n Node) Diff(facts fact.Set) (Change, error) {
 	if trouble := found.Trouble(); trouble != "" {
 		cause := Drift
 		if _, seen := found.Annotations[ManagedLabelsAnnotation]; !seen {
-			cause = Unknown // the node has just registered
+			cause = Unknown // kinstall has never updated this node, so it has probably just registered
 		}
 		change.because(cause, trouble)
 		change.Hint = fact.Hint(trouble)
@@ -107,8 +108,8 @@ func (n Node) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// describe lists all desired settings in the Change. It is used when the comparison with the node
-// is deferred.
+// describe adds all of the node's desired settings to the Change, for display in a plan. It is used
+// when the Node object can't be read yet, so that there is nothing to compare with.
 func (n Node) describe(change *Change) {
 	for _, key := range slices.Sorted(maps.Keys(n.Labels)) {
 		change.Fields = append(change.Fields, Field{Name: "label", After: key + "=" + n.Labels[key]})

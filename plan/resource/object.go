@@ -23,14 +23,16 @@ type Object struct {
 	Conditional bool
 	Addon       bool   // true if the object belongs to an add-on
 	Owner       string // the name of that add-on
-	Place       string // where the user wrote it, as FILE:LINE; "" for kinstall's own
+	Place       string // where the user defined the object, as FILE:LINE; "" for kinstall's built-in objects
 
-	// Release is the Helm release that has the object, as NAMESPACE/NAME. If ByHelm is true,
-	// the release's step applies the object, and the object's step only shows the change.
+	// Release is the Helm release that contains the object, as NAMESPACE/NAME. If ByHelm is true,
+	// Helm applies the object during the release's step. The object's own step then only shows the
+	// change in the plan.
 	Release string
 	ByHelm  bool
-	// IfOwned is true if an existing object is updated only if kinstall applied it before. A
-	// missing object is still created.
+	// IfOwned protects an existing object that someone else created. If it is true, kinstall
+	// updates the object only if it has applied that object before. A missing object is still
+	// created.
 	IfOwned bool
 	// SelfDeleting is true for a Job with ttlSecondsAfterFinished.
 	SelfDeleting bool
@@ -48,9 +50,9 @@ func (o Object) key() string {
 	return o.APIVersion + "/" + o.Kind + "/" + o.Namespace + "/" + o.Name
 }
 
-// AppliedAnnotation holds the digest of the manifest that kinstall last applied. It is stored on
-// the object, so it is correct no matter who ran that apply. The digest distinguishes an inventory
-// change from drift in the cluster.
+// AppliedAnnotation holds the digest of the manifest that kinstall last applied. kinstall uses the
+// digest to distinguish a change in the inventory from a change on the cluster. Because the digest
+// is stored on the object itself, it is correct whoever ran the last apply.
 const AppliedAnnotation = "kinstall.io/applied"
 
 // Digest identifies the manifest.
@@ -71,8 +73,8 @@ func (o Object) Diff(facts fact.Set) (Change, error) {
 	return o.Compare(&found)
 }
 
-// Compare is like Diff, but takes the observed object directly. found is nil if the API server does
-// not answer.
+// Compare is like Diff, but takes the result of the object query as its argument. The argument is
+// nil if the API server does not answer.
 func (o Object) Compare(found *fact.Object) (Change, error) {
 	change := Change{Action: Deferred, Text: &Text{Name: "object", After: o.YAML}, Record: o.Remembered()}
 	switch {
@@ -83,7 +85,7 @@ func (o Object) Compare(found *fact.Object) (Change, error) {
 	case found.Failed != "":
 		change.Text.Before = found.Live
 		change.because(Unknown, "could not be checked: "+found.Failed)
-	case found.Refused != "" && (found.Exists || o.Addon): // a rejection of kinstall's own new objects is ignored: earlier steps install API servers that accept them
+	case found.Refused != "" && (found.Exists || o.Addon): // ignore a rejection of a new built-in object: earlier steps install API servers that accept it
 		refusal := found.Refused
 		if o.Place != "" {
 			refusal += " (" + o.Place + ")"
@@ -120,13 +122,13 @@ func (o Object) whyDifferent(found fact.Object) Reason {
 	return Reason{Missing, "exists, but was not applied by kinstall"}
 }
 
-// Remembered returns the state record that marks the object as owned by kinstall. The objects of a
-// release have no record, because Helm stores their manifests.
+// Remembered returns the state file entry that marks the object as owned by kinstall. For an object
+// of a Helm release the entry is empty, because Helm itself tracks those objects.
 func (o Object) Remembered() fact.Record {
 	switch {
 	case o.Release != "":
 		return fact.Record{}
-	case o.SelfDeleting: // the digest tells whether this Job has run
+	case o.SelfDeleting: // the Job deletes itself, so store the manifest's digest to remember that it has run
 		return fact.Record{Digest: addonRecord, Addon: o.Owner, Content: o.Digest()}
 	case o.Addon:
 		return fact.Record{Digest: addonRecord, Addon: o.Owner}
@@ -158,14 +160,16 @@ func (o Object) Group() string {
 // Title is the object's name in messages: "Deployment shop/web".
 func (o Object) Title() string { return o.Kind + " " + strings.TrimPrefix(o.Namespace+"/"+o.Name, "/") }
 
-// OfAddon reports whether the orphan was an object or the release of an add-on.
+// OfAddon reports whether the removed resource was a Kubernetes object or Helm release of an
+// add-on.
 func (o Orphan) OfAddon() bool { return o.Record.Digest == addonRecord }
 
 // holding lists the Kubernetes kinds whose deletion also deletes other objects or data.
 var holding = []string{"Namespace", "CustomResourceDefinition", "PersistentVolume", "PersistentVolumeClaim"}
 
-// Stays reports whether an object is kept in the cluster after it is removed from its add-on. Such
-// an object may contain other users' objects or data.
+// Stays reports whether kinstall keeps the object in the cluster although its add-on no longer has
+// it. That applies to Namespaces, CRDs, PersistentVolumes and their claims, because deleting them
+// may also delete other users' objects or data.
 func (o Orphan) Stays() bool {
 	object, ok := ParseObjectID(o.Was)
 	return ok && o.OfAddon() && slices.Contains(holding, object.Kind)

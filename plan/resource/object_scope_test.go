@@ -10,7 +10,8 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 )
 
-// A kind is cluster-scoped if its generated client takes no namespace.
+// The test compares ClusterScoped with client-go. A Kubernetes kind is cluster-scoped if its client
+// there takes no namespace argument.
 func TestClusterScoped(t *testing.T) {
 	known := slices.Clone(clusterScoped)
 	groups := reflect.TypeFor[kubernetes.Interface]()
@@ -36,7 +37,7 @@ func TestClusterScoped(t *testing.T) {
 			known = slices.DeleteFunc(known, func(k string) bool { return k == kind })
 		}
 	}
-	if want := []string{"apiextensions.k8s.io/CustomResourceDefinition", "apiregistration.k8s.io/APIService"}; !slices.Equal(known, want) { // these kinds have separate clients
+	if want := []string{"apiextensions.k8s.io/CustomResourceDefinition", "apiregistration.k8s.io/APIService"}; !slices.Equal(known, want) { // the clients for these two kinds are not in kubernetes.Interface
 		t.Errorf("not among Kubernetes' kinds: %v", known)
 	}
 }

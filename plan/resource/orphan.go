@@ -7,7 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Orphan is a resource that a host's state file records and the plan no longer has.
+// Orphan is a resource that is listed in a host's state file, but is no longer in the plan.
 type Orphan struct {
 	Was    ID
 	Record fact.Record
@@ -26,7 +26,8 @@ func (o Orphan) Paths() []string {
 	return slices.Sorted(maps.Keys(o.Record.Files))
 }
 
-// Removable reports whether the resource is deleted. Otherwise only its record is dropped.
+// Removable reports whether kinstall deletes the resource itself. If not, kinstall only removes the
+// resource's entry from the state file.
 func (o Orphan) Removable() bool {
 	d, _ := Describe(o.Was.Kind())
 	return d.Removable && !o.Stays()

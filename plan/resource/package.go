@@ -11,8 +11,9 @@ import (
 // Package is a package of the distribution.
 type Package struct {
 	Name string // the Debian package name
-	// Disables is a symbolic link that the package creates to enable one of its own files, or "".
-	// The link is removed after installation, unless it existed before.
+	// Disables is the path of a symbolic link, or "". The package creates this link to enable one
+	// of its configuration files. kinstall removes the link after it installs the package, unless
+	// the link existed before.
 	Disables string
 }
 
@@ -22,13 +23,15 @@ func (p Package) Queries() []fact.Query {
 	return []fact.Query{{Kind: fact.KindPackage, Name: p.Name}}
 }
 
-// Names returns the equivalent packages in the host's distribution.
+// Names translates the Debian package name into the names of the equivalent packages in the host's
+// distribution.
 func (p Package) Names(facts fact.Set) []string {
 	release, _ := distribution.Of(&facts.Host)
 	return release.Packages(p.Name)
 }
 
-// InputDigest is the same for any installed version.
+// InputDigest returns a constant, so that a new version of the package does not restart the units
+// that depend on it.
 func (p Package) InputDigest(fact.Set) (string, bool) { return "installed", true }
 
 func (p Package) Diff(facts fact.Set) (Change, error) {

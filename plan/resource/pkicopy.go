@@ -18,21 +18,24 @@ const (
 	PKICopyKeyPath = "/etc/kubernetes/pki/recovery.key"
 )
 
-// PKICopy is the encrypted copy of the pki directory and the lock file on a
-// control-plane node. Its first line is the record of the cluster's keys.
+// PKICopy is the encrypted copy of the pki directory and the lock file on a control-plane node. The
+// first line of the copy is a header that lists the cluster's keys (see keyset.Header).
 type PKICopy struct {
 	// Keys describes the pki directory before the apply. Pending is true if the apply creates or
 	// rotates a key. The copy's content is then known only during the apply.
 	Keys    keyset.Set
 	Pending bool
-	// Forgets is true if the apply is the last stage of a rotation.
+	// Forgets is true if the apply performs the last stage of a rotation, after which the old CA or
+	// key is no longer trusted.
 	Forgets bool
-	// Secrets names the step secrets that the inventory uses. Other step secrets are not copied.
+	// Secrets names the shared secrets of the inventory's custom steps. The secrets of steps that
+	// are no longer in the inventory are not copied.
 	Secrets []string
-	// EncryptionKey is the name of the key that the inventory selects, or "".
+	// EncryptionKey is the name of the key that the inventory selects for encryption at rest, or
+	// "".
 	EncryptionKey string
 	Lock          []byte
-	// Latest is the newest key record that any control-plane node has.
+	// Latest is the newest list of the cluster's keys among the copies on all control-plane nodes.
 	Latest keyset.Record
 }
 
@@ -45,25 +48,28 @@ func (c PKICopy) Queries() []fact.Query {
 // Own returns the ownership of the copy and its key.
 func (c PKICopy) Own() Ownership { return Ownership{}.withDefaults(0o600) }
 
-// Includes reports whether an entry of the pki directory belongs in the copy.
+// Includes reports whether the named CA, key or secret from the pki directory belongs in the copy.
+// Only the secrets of unused custom steps are excluded.
 func (c PKICopy) Includes(name string) bool {
 	return !strings.HasPrefix(name, keyset.StepPrefix) || slices.Contains(c.Secrets, name)
 }
 
-// Next returns the record to store when the pki directory has these keys.
+// Next takes the keys that are now in the pki directory, and returns the updated list of keys for
+// the header of the copy.
 func (c PKICopy) Next(keys keyset.Set) keyset.Record {
 	keys = maps.Clone(keys)
 	maps.DeleteFunc(keys, func(name string, _ keyset.Key) bool { return !c.Includes(name) })
 	return c.Latest.Update(keys, c.EncryptionKey, c.Lock)
 }
 
-// ChangesKeys reports whether the apply uses keys that no copy has yet.
+// ChangesKeys reports whether the apply uses a different set of keys than the newest copy on the
+// control-plane nodes contains.
 func (c PKICopy) ChangesKeys() bool {
 	return c.Pending || !maps.EqualFunc(c.Next(c.Keys).Keys, c.Latest.Keys, func(a, b keyset.Key) bool { return a.Digest == b.Digest })
 }
 
-// FoundPKICopy returns the header of a host's copy. The result decryptable is true if the host also
-// has the key that the header names.
+// FoundPKICopy returns the header of a host's copy of the pki directory. The second result is true
+// if the host also has the key that decrypts the copy.
 func FoundPKICopy(facts fact.Set) (header keyset.Header, decryptable bool, err error) {
 	line, err := facts.Keyring(PKICopyPath)
 	if err != nil {

@@ -12,24 +12,25 @@ import (
 // until the chart is rendered for the cluster, so plan.Diff adds their steps.
 type Release struct {
 	Namespace, Name string
-	Place           string // of the addon block, as FILE:LINE
+	Place           string // position of the addon block in the inventory, as FILE:LINE
 }
 
 // ID is "release:NAMESPACE/NAME".
 func (r Release) ID() ID { return NewID(KindRelease, r.Namespace+"/"+r.Name) }
 
-// Queries is empty: the query depends on the hosts' state. See plan.Plan.AddonQueries.
+// Queries returns no queries. The query for a release includes a fingerprint from the hosts' state
+// files, so plan.Plan.AddonQueries builds it after those files are read.
 func (r Release) Queries() []fact.Query { return nil }
 
-// Remembered returns the release's state record. fingerprint is "" if the release is not known to
-// be deployed.
+// Remembered returns the release's entry for the state file. Pass an empty fingerprint if it is not
+// certain that the release is deployed.
 func (r Release) Remembered(fingerprint string) fact.Record {
 	return fact.Record{Digest: addonRecord, Content: fingerprint, Addon: r.Name}
 }
 
-// Prefers reports whether the release's dependency on the given resource only affects the order of
-// steps. The release then runs even if that resource's step fails. This applies to another add-on's
-// CRD, which the chart might not use.
+// Prefers reports whether the release has only a soft dependency on the given resource. The release
+// then waits for that resource's step, but runs even if the step fails. The CRDs of other add-ons
+// are soft dependencies, because the chart might not use them.
 func (r Release) Prefers(before Resource) bool {
 	o, ok := before.(Object)
 	return ok && o.Kind == "CustomResourceDefinition" && o.Owner != r.Name
@@ -74,12 +75,13 @@ func (r Release) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// ObjectOf returns the name of a release's object, without its manifest.
+// ObjectOf converts an object of a Helm release to an Object that has only its API version, kind,
+// namespace and name.
 func ObjectOf(o fact.ReleaseObject) Object {
 	return Object{APIVersion: o.APIVersion, Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}
 }
 
-// HookFields lists the hooks that a change runs.
+// HookFields returns one Field for each Helm hook, for display in a plan.
 func HookFields(hooks []fact.Hook) []Field {
 	var fields []Field
 	for _, h := range hooks {

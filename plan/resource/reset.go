@@ -7,9 +7,9 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Reset restores a host to its state before installation, using the originals that the host saved
-// (see fact.OriginalsPath). It runs after all managed resources are removed, and deletes kinstall's
-// own state last.
+// Reset restores a host to its state before installation, using the list and the file copies that
+// the host saved (see fact.OriginalsPath). It runs after all managed resources are removed. As its
+// last action, it deletes kinstall's own state files.
 type Reset struct {
 	Packages bool // also uninstall the packages that kinstall installed
 }
@@ -44,8 +44,8 @@ func (r Reset) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// undone describes how the reset restores the item o. It returns "" if there is nothing to show,
-// because another step removes the item or the item is inside a removed directory.
+// undone describes, for display in a plan, how the reset restores the item o. It returns empty
+// strings if another step removes the item, or if the item is inside a directory that is removed.
 func (r Reset) undone(o fact.Original, all []fact.Original) (verb, what string) {
 	switch {
 	case o.Kind == fact.OriginalDirectory && (o.Absent() || o.WasEmpty()):
@@ -69,9 +69,10 @@ func (r Reset) undone(o fact.Original, all []fact.Original) (verb, what string) 
 	return "", ""
 }
 
-// Originals returns the host's record of its state before installation. Older versions of kinstall
-// kept no such record. On those hosts, a directory in the state file counts as created by kinstall
-// if only the cluster uses it.
+// Originals returns the list that describes the host's state before installation. Older versions of
+// kinstall did not write this list, so the function adds the directories from the host's state file
+// that the list lacks. If only the cluster uses such a directory, the function assumes that
+// kinstall created it.
 func (r Reset) Originals(facts fact.Set) ([]fact.Original, error) {
 	list, err := facts.File(fact.OriginalsPath)
 	if err != nil {
@@ -98,5 +99,5 @@ func (r Reset) Originals(facts fact.Set) ([]fact.Original, error) {
 	return append(originals, recorded...), nil
 }
 
-// ownDirectories contain only files that belong to the cluster.
+// ownDirectories lists the directories that contain only files of the cluster.
 var ownDirectories = []string{"/etc/kubernetes/", "/etc/etcd/", "/etc/flannel/", "/etc/kinstall/", "/usr/local/lib/kinstall/", "/var/lib/kubelet/", "/var/lib/kube-proxy/"}

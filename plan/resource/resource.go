@@ -1,8 +1,8 @@
-// Package resource defines the kinds of resources that kinstall manages. Each kind is plain data
-// for the desired state, with a pure Diff against the observed facts. Package provision applies the
-// changes.
+// Package resource defines the types of resources that kinstall manages. Each resource is plain
+// data that describes a desired state. Its Diff method compares that state with the facts collected
+// from a host, and does no I/O. Package provision applies the changes.
 //
-// Every kind follows these rules:
+// Every type of resource follows these rules:
 //   - ID is readable and stable from run to run.
 //   - Queries lists every fact that Diff reads.
 //   - Diff never guesses. A missing fact is an error (fact.ErrNotObserved), and a change that
@@ -24,7 +24,7 @@ import (
 // ID names one resource on one host: KIND:NAME, as in "file:/etc/etcd/etcd.env".
 type ID string
 
-// NewID makes an ID of a kind and a name.
+// NewID returns the ID of the resource with the given type and name.
 func NewID(kind Kind, name string) ID { return ID(string(kind) + ":" + name) }
 
 // Kind is the part before the first colon.
@@ -42,7 +42,7 @@ func (id ID) Name() string {
 // Resource is the desired state of one thing on one host.
 type Resource interface {
 	ID() ID
-	Queries() []fact.Query         // the facts that Diff needs, besides those always observed
+	Queries() []fact.Query         // the facts that Diff needs, besides fact.Host, which is always collected
 	Diff(fact.Set) (Change, error) // compares the desired state with the observed facts
 }
 
@@ -120,8 +120,8 @@ type Change struct {
 	Record fact.Record `json:"-"`
 }
 
-// Changes reports whether the step has work to do. That includes Verify, which writes nothing but
-// may fail.
+// Changes reports whether the step has work to do. A step with the action Verify counts as work: it
+// writes nothing, but its health check may fail.
 func (c Change) Changes() bool { return c.Action != NoOp && c.Action != Wait }
 
 // because appends a reason.
@@ -137,12 +137,12 @@ func (c *Change) troubled(trouble, log string) {
 	c.Hint = fact.Hint(trouble + "\n" + log)
 }
 
-// Input is a resource whose content decides whether a unit or static pod must
-// be restarted.
+// Input is a resource that a systemd unit or static pod reads, such as a configuration file. When
+// the input's digest changes, the unit or pod is restarted.
 type Input interface {
 	Resource
-	// InputDigest returns the digest that the resource will have after it is applied. known is
-	// false if the digest cannot be computed in advance.
+	// InputDigest returns the digest that the resource will have after it is applied. The second
+	// result is false if the digest can't be computed in advance.
 	InputDigest(fact.Set) (digest string, known bool)
 }
 
@@ -187,13 +187,14 @@ func SHA256(data []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// recorded returns a resource's record in the host's state.
+// recorded returns a resource's entry in the host's state file, and false if there is none.
 func recorded(facts fact.Set, id ID) (fact.Record, bool) {
 	return facts.Host.State.Record(string(id))
 }
 
-// cause distinguishes drift from an inventory change. It compares the file's desired digest and its
-// observed digest with the digest that kinstall recorded when it last wrote the file.
+// cause determines whether a file differs because the host changed or because the inventory
+// changed. It compares both the desired digest and the current digest with the digest that kinstall
+// recorded when it last wrote the file.
 func cause(facts fact.Set, id ID, path, wanted, found string) Reason {
 	record, ok := recorded(facts, id)
 	written := record.Files[path]

@@ -24,7 +24,8 @@ func host(records map[string]*fact.Record, answers map[fact.Key]any) fact.Set {
 func file(path string) fact.Key { return fact.Key{Kind: fact.KindFile, Name: path} }
 func unit(name string) fact.Key { return fact.Key{Kind: fact.KindUnit, Name: name} }
 
-// found returns an observed file with default ownership and the given content and mode.
+// found returns the answer to a file query for a file that belongs to root and has the given
+// content and mode.
 func found(content string, mode uint32) fact.File {
 	return fact.File{Exists: true, Type: "file", Mode: mode, Owner: "root", Group: "root", SHA256: sha(content), Content: []byte(content), HasContent: true}
 }
@@ -309,8 +310,8 @@ func TestImageDiff(t *testing.T) {
 	})
 }
 
-// If the state is from a version that did not record the image's digest, the existing image is
-// accepted.
+// Older versions of kinstall did not record an image's digest. With such a state file, Diff accepts
+// the image on the host and records its digest.
 func TestImageDigestIsRecorded(t *testing.T) {
 	i := resource.Image{Reference: "registry.k8s.io/pause:3.10.1", SHA256: "new"}
 	facts := host(map[string]*fact.Record{string(i.ID()): {Digest: "new"}}, map[fact.Key]any{
@@ -402,7 +403,8 @@ func TestHostnameAndSwapDiff(t *testing.T) {
 	if change.Action != resource.Update || change.Text.After != want || len(change.Reasons) != 2 {
 		t.Errorf("swap: %+v", change)
 	}
-	// Active swap is drift only if kinstall had turned it off.
+	// Active swap counts as a change on the host (Drift) only if kinstall had turned swap off
+	// before.
 	if cause := change.Reasons[0].Cause; cause != resource.Missing {
 		t.Errorf("swap on a bare machine: %s", cause)
 	}
@@ -616,7 +618,7 @@ func TestWorkstationKindsDiff(t *testing.T) {
 	}
 }
 
-// Every kind returns an error for a missing fact instead of guessing.
+// If a query has no answer, the Diff method of each resource returns an error instead of guessing.
 func TestMissingFactIsAnError(t *testing.T) {
 	for _, r := range []resource.Resource{
 		resource.File{Path: "/f"}, resource.Directory{Path: "/d"}, resource.Block{Path: "/b", Name: "n"}, resource.SwapOff{},
@@ -630,8 +632,8 @@ func TestMissingFactIsAnError(t *testing.T) {
 	}
 }
 
-// If the host reports that a block is up to date, the file's content is not needed. The query
-// contains the digest of exactly the lines that Splice writes.
+// If the host reports that a block has the desired digest, Diff does not need the file's content.
+// The digest in the query must therefore cover exactly the lines that Splice writes.
 func TestBlockByDigest(t *testing.T) {
 	b := resource.Block{Path: "/etc/hosts", Name: "hosts", Content: "10.0.0.1 a\n"}
 	lines, err := b.Splice("")

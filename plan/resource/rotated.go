@@ -17,25 +17,27 @@ type RotatedCertificate struct {
 	// Wanted is the specification. Its Path is the symbolic link. Its KeyPath and RenewBefore are
 	// ignored.
 	Wanted Certificate
-	// Takes is the location of the certificate that kinstall managed before rotation was enabled.
-	// If that certificate is still valid, the kubelet starts with it, so that a running node keeps
-	// its credentials.
+	// Takes holds the paths of the certificate and key that kinstall issued before rotation was
+	// enabled. If that certificate is still valid, the kubelet uses it as its first certificate, so
+	// that a running node keeps its credentials.
 	Takes Pair
 	// Unit is the service that reads the certificate at startup.
 	Unit string
-	// Join applies if there is no valid certificate at c.Takes. The kubelet then requests its first
-	// certificate with a bootstrap token. If Join is nil, kinstall issues the certificate.
+	// Join configures how the kubelet gets its first certificate if there is no valid earlier one
+	// at c.Takes. If Join is set, the kubelet requests the certificate with a bootstrap token. If
+	// Join is nil, kinstall issues the certificate.
 	Join *Join
-	// Requested also applies if there is no valid certificate at c.Takes. If it is true, the
-	// kubelet requests its first certificate with its node credentials.
+	// Requested is true if the kubelet requests its first certificate with its own node
+	// credentials. Like Join, it applies only if there is no valid earlier certificate at c.Takes.
 	Requested bool
 }
 
 // Pair holds the paths of a PEM certificate and its private key.
 type Pair struct{ Path, KeyPath string }
 
-// taken returns the specification of the certificate at c.Takes. RenewBefore is only an hour,
-// because the kubelet will renew the certificate before it expires.
+// taken returns the specification that the earlier certificate at c.Takes must meet to be reused.
+// The certificate needs to be valid for only one more hour, because the kubelet will renew it
+// before it expires.
 func (c RotatedCertificate) taken() Certificate {
 	taken := c.Wanted
 	taken.Path, taken.KeyPath, taken.RenewBefore = c.Takes.Path, c.Takes.KeyPath, time.Hour
@@ -62,12 +64,13 @@ func (c RotatedCertificate) Queries() []fact.Query {
 	return append(c.taken().Queries(), fact.Query{Kind: fact.KindCertificates, Name: c.Wanted.Path})
 }
 
-// A renewal is overdue when less than 1/late (5%) of the certificate's lifetime remains. Kubelets
-// normally renew after 70 to 90% of the lifetime (client-go's certificate manager).
+// late defines when the kubelet's renewal of a certificate is overdue: when less than 1/20 (5%) of
+// the lifetime remains. Kubelets normally renew after 70 to 90% of the lifetime (see client-go's
+// certificate manager).
 const late = 20
 
-// rotatedRecord returns the state record of a rotated certificate. It is constant, so it stays
-// valid across renewals.
+// rotatedRecord returns the state file entry of a certificate that the kubelet renews. The entry
+// holds a constant instead of the certificate's digest, so a renewal does not make it outdated.
 func rotatedRecord() fact.Record { return fact.Record{Digest: "renewed by the kubelet"} }
 
 func (c RotatedCertificate) Diff(facts fact.Set) (Change, error) {
@@ -112,7 +115,7 @@ func (c RotatedCertificate) judge(facts fact.Set, found fact.Certificates) (cert
 	return cert, reasons
 }
 
-// first returns the change that provides the first certificate.
+// first returns the Change for a host on which the kubelet has no certificate at c.Wanted.Path yet.
 func (c RotatedCertificate) first(facts fact.Set, found fact.Certificates) (Change, error) {
 	change := Change{Action: Create, Record: rotatedRecord()}
 	if _, known := recorded(facts, c.ID()); known || found.Link {
@@ -161,7 +164,8 @@ type Joined struct {
 
 func (j Joined) ID() ID { return NewID(KindJoined, j.File) }
 
-// Queries never fetches the token itself.
+// Queries checks whether the kubelet's certificate and the bootstrap kubeconfig exist. It does not
+// fetch the kubeconfig's content, which holds the token.
 func (j Joined) Queries() []fact.Query {
 	return []fact.Query{{Kind: fact.KindCertificates, Name: j.Certificate.Wanted.Path}, {Kind: fact.KindFile, Name: j.File}}
 }

@@ -38,7 +38,7 @@ func TestRotatedCertificateDiff(t *testing.T) {
 	for _, test := range []struct {
 		name    string
 		found   fact.Certificates
-		planned string // the certificate issued before; "" for none
+		planned string // the certificate that kinstall issued before rotation was enabled; "" for none
 		known   bool   // the state file has a record
 		want    resource.Action
 		takes   bool

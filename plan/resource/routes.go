@@ -10,13 +10,15 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// StaticRoutes are a host's routes, with metric RouteMetric, to the subnets of all other hosts.
-// kinstall-network.service restores them at boot. They form a single resource, so the state record
-// grows with the number of address ranges, not with the number of hosts.
+// StaticRoutes are a host's routes to the pod subnets of all other hosts. They have the metric
+// RouteMetric, and kinstall-network.service restores them at boot. All routes form a single
+// resource, and the state file lists only the address ranges that they cover. The state file
+// therefore does not grow with each host.
 type StaticRoutes struct {
 	Table *RouteTable // shared by all hosts
-	// Own lists the host's addresses, one per family. Routes through these addresses lead to the
-	// host itself and are skipped.
+	// Own lists this host's addresses, one for each IP family. The shared table also has the routes
+	// to this host, with one of these addresses as the next hop. The host does not install those
+	// routes.
 	Own []string
 }
 
@@ -104,9 +106,10 @@ func (r StaticRoutes) Routes() []Route {
 	return routes
 }
 
-// Queries asks for the digest of the host's routes. The shared table also has routes to the host's
-// own subnets, which the host does not install. The query passes those routes as arguments, and the
-// host includes them in the digest, so that the digest can match the table's.
+// Queries asks the host to compare the digest of its routes with the digest of the shared table.
+// The table also has routes to the host's own subnets, which the host does not install, so the
+// digests would never match. The query therefore passes those routes as arguments, and the host
+// includes them in its digest.
 func (r StaticRoutes) Queries() []fact.Query {
 	q := fact.Query{Kind: fact.KindRoutes, Name: fact.RoutesOfMetric(RouteMetric)}
 	if r.Table == nil {
@@ -125,8 +128,9 @@ func (r StaticRoutes) Queries() []fact.Query {
 // applies separately to removed routes.
 const namedRoutes = 12
 
-// Diff removes an extra route only if its destination is within the ranges that the host's state
-// records. Other routes with the same metric do not belong to kinstall.
+// Diff compares the host's routes with the shared table. It removes a route that the table lacks
+// only if the destination is within the address ranges in the host's state file. Any other route
+// was not installed by kinstall, even if it has the same metric.
 func (r StaticRoutes) Diff(facts fact.Set) (Change, error) {
 	found, err := facts.Routes(fact.RoutesOfMetric(RouteMetric))
 	if err != nil {
@@ -210,8 +214,9 @@ func within(ranges []string, destination string) bool {
 	})
 }
 
-// InterimRoutes are temporary routes, set during a change of the pod network until the new routing
-// daemon takes them over. They are not recorded in the host's state.
+// InterimRoutes are temporary static routes during a migration to another pod network. They keep
+// pods connected until the new routing daemon has installed its own routes. The host's state file
+// does not list them.
 type InterimRoutes struct{ StaticRoutes }
 
 func (r InterimRoutes) ID() ID { return NewID(KindInterimRoutes, "pods") }
@@ -227,8 +232,8 @@ func (r InterimRoutes) Diff(fact.Set) (Change, error) { return Change{Action: No
 const RouteMetric = 64
 
 // Route is a single static route with metric RouteMetric. The pod network's systemd unit restores
-// the route at boot. Other versions of kinstall recorded one Route per peer instead of
-// StaticRoutes.
+// the route at boot. State files from other versions of kinstall list one Route for each other
+// host, instead of a single StaticRoutes.
 type Route struct {
 	Destination string // prefix: "10.244.1.0/24"
 	Via         string // next hop; "" for a network directly attached to Device
@@ -273,8 +278,9 @@ func (r Route) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// DynamicRoutes are the routes to other hosts that a routing daemon maintains within a network.
-// Like Link, the resource exists only for cleanup after the daemon is removed.
+// DynamicRoutes stands for the routes to other hosts that a routing daemon maintains within a
+// network. kinstall never creates these routes. It tracks them only to delete them when the daemon
+// is removed.
 type DynamicRoutes struct{ Network string } // prefix: "10.244.0.0/16"
 
 func (r DynamicRoutes) ID() ID { return NewID(KindDynamicRoutes, r.Network) }

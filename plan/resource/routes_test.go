@@ -107,7 +107,8 @@ func TestStaticRoutes(t *testing.T) {
 	}
 }
 
-// A change lists some routes and only counts the rest. The field Removes is always complete.
+// If many routes differ, the plan shows some of them and only counts the rest. Change.Removes still
+// lists every route to delete.
 func TestManyStaticRoutes(t *testing.T) {
 	r := resource.StaticRoutes{Table: tableOf(200)}
 	facts := fact.NewSet(fact.Host{State: fact.State{Resources: map[string]*fact.Record{string(r.ID()): {Ranges: []string{"10.0.0.0/8"}}}}})
@@ -131,7 +132,8 @@ func TestManyStaticRoutes(t *testing.T) {
 	}
 }
 
-// A host gets no route to its own subnet. The query passes that route as an argument instead.
+// A host gets no route to its own subnet. The query passes that route as an argument, so that the
+// host's digest can still match the digest of the shared table.
 func TestHostGetsNoRouteToItself(t *testing.T) {
 	r := resource.StaticRoutes{Table: tableOf(3), Own: []string{"10.0.0.1"}}
 	var got []string

@@ -16,9 +16,9 @@ const (
 	Drained  Schedule = "drained"  // cordoned, and existing pods are evicted
 )
 
-// CordonAnnotation marks a node that kinstall cordoned. Its value is the reason. The annotation is
-// set in the same patch as the cordon, so that an apply knows which nodes it may uncordon, even if
-// the previous apply was interrupted.
+// CordonAnnotation marks a node that kinstall cordoned, and its value is the reason. kinstall
+// uncordons only nodes that have this annotation. One patch both cordons the node and sets the
+// annotation, so an interrupted apply can't leave a cordoned node unmarked.
 const CordonAnnotation = "kinstall.io/cordoned"
 
 // The values of CordonAnnotation.
@@ -38,8 +38,8 @@ var cordonReasons = map[string]string{
 // maxPodsShown is the maximum number of evicted pods that a plan lists.
 const maxPodsShown = 20
 
-// schedules adds the cordon, uncordon or drain that the desired Schedule needs. It never removes a
-// cordon that kinstall did not set.
+// schedules adds a cordon, uncordon or drain to the Change, if the node needs one to match
+// n.Schedule. It never uncordons a node that someone else cordoned.
 func (n Node) schedules(change *Change, found fact.Node) {
 	mark := func(value string) string { return pair(CordonAnnotation, value) }
 	switch was := found.Annotations[CordonAnnotation]; {
@@ -65,7 +65,7 @@ func (n Node) schedules(change *Change, found fact.Node) {
 	}
 }
 
-// evict lists the pods that a drain evicts.
+// evict adds the pods that a drain would evict to the Change, for display in a plan.
 func (c *Change) evict(pods []fact.NodePod) {
 	if len(pods) == 0 {
 		return

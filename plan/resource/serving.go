@@ -15,7 +15,7 @@ import (
 // ServingCertificate waits until a kubelet has its serving certificate. It approves the kubelet's
 // CSR if the CSR matches the specification.
 type ServingCertificate struct {
-	Certificate RotatedCertificate // has Requested set
+	Certificate RotatedCertificate // the certificate to wait for; its field Requested is true
 }
 
 func (s ServingCertificate) ID() ID {
@@ -73,7 +73,7 @@ func (c Certificate) Misfits(r CertificateRequest) []string {
 			not("the requester is not in the group %s", group)
 		}
 	}
-	// CSRs for RSA keys also request key encipherment.
+	// Ignore the usage "key encipherment", which a CSR for an RSA key requests in addition.
 	usages := slices.DeleteFunc(sorted(r.Usages), func(u string) bool { return u == "key encipherment" })
 	if want := []string{"digital signature", "server auth"}; !slices.Equal(usages, want) {
 		not("it requests the usages %s", strings.Join(sorted(r.Usages), ", "))

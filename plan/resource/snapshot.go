@@ -1,11 +1,12 @@
 package resource
 
-// SnapshotContents describes the keys and versions that the data in a backup depends on. It holds
-// no secret. A field is empty if the backup lacks that information.
+// SnapshotContents describes the encryption keys, CAs and software versions that the data in an
+// etcd backup depends on. It holds no secret. A field is empty if the backup lacks that
+// information.
 type SnapshotContents struct {
-	// Keys lists, by resource, every key that is needed to read the objects. That includes the
-	// identity key for unencrypted objects. A key's Fingerprint is "" if the objects can't be
-	// decrypted with the key of that name in pki.dir.
+	// Keys lists, for each API resource, every encryption key that is needed to read its objects.
+	// Unencrypted objects are listed with the identity key. A key's Fingerprint is "" if pki.dir
+	// has no key of that name that decrypts the objects.
 	Keys Keyring
 	// CAs has the CA certificates that the cluster trusted, in PEM, by the name of the CA.
 	CAs map[string][]byte

@@ -7,24 +7,26 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// StaticPod is a manifest in the kubelet's manifest directory. The kubelet restarts the pod only
-// when the manifest changes, so the manifest has an annotation with the digest of the pod's inputs.
-// If an input is not known yet, such as a certificate still to be issued, the plan shows the digest
-// as unknown.
+// StaticPod is a manifest in the kubelet's manifest directory. The pod must restart when one of its
+// inputs, such as a certificate, changes. But the kubelet restarts a pod only when its manifest
+// changes, so the manifest has an annotation with the digest of all inputs. If an input does not
+// exist yet, the plan shows the digest as unknown.
 type StaticPod struct {
 	Name string
 	// Node is the name of the node that runs the pod. If it is "", Diff checks only the manifest
 	// and not the running pod.
 	Node string
 	Path string
-	// Manifest is the pod as YAML, with Placeholder as the annotation's value.
+	// Manifest is the pod as YAML. It contains the constant Placeholder where the digest of the
+	// inputs will be inserted.
 	Manifest string
 	Inputs   []Input
-	// Elsewhere maps a distribution family to the manifest that is used there instead.
+	// Elsewhere holds variants of the manifest, by family of Linux distributions. A host of a
+	// listed family gets the variant instead of the default manifest.
 	Elsewhere map[string]string
-	// WithKubelet is true if the kubelet must be restarted to replace the pod. A kubelet that has
-	// not reached an API server since it started never removes a static pod, and so can't replace
-	// the pod.
+	// WithKubelet is true if the kubelet must be restarted to replace the pod. That is the case if
+	// the kubelet has not reached an API server since it started, because such a kubelet never
+	// removes the old pod.
 	WithKubelet bool
 }
 
@@ -103,8 +105,8 @@ func (p StaticPod) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// unproven marks a resource that is up to date but still needs its health check, because the apply
-// that started it ended early.
+// unproven changes the action to Verify, so that only the health check runs. It is for a service
+// that is up to date, but was started by an apply that ended before the health check passed.
 func (c *Change) unproven() {
 	c.Action = Verify
 	c.because(Unknown, "started by an apply that ended before the health check passed")

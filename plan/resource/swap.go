@@ -16,7 +16,8 @@ type SwapOff struct{}
 
 func (SwapOff) ID() ID { return NewID(KindSwap, "off") }
 
-// Queries omits active swap devices and swap units, because they are always observed.
+// Queries requests /etc/fstab and the drop-in file. Active swap devices and swap units need no
+// query, because kinstall always collects them.
 func (SwapOff) Queries() []fact.Query {
 	return []fact.Query{{Kind: fact.KindFile, Name: "/etc/fstab", Content: true}, {Kind: fact.KindFile, Name: SwapDropIn}}
 }
@@ -54,8 +55,9 @@ func (s SwapOff) Diff(facts fact.Set) (Change, error) {
 	return change, s.compareUnits(&change, facts)
 }
 
-// compareUnits lists the units that enable swap in the given Change. Services among them are
-// disabled. SwapDropIn blocks the other units.
+// compareUnits adds the systemd units that turn on swap to the given Change. The apply disables the
+// .service units among them. The other units are blocked by the file SwapDropIn, so they are listed
+// only while that file is missing.
 func (s SwapOff) compareUnits(change *Change, facts fact.Set) error {
 	var units []string
 	for _, unit := range facts.Host.SwapUnits {

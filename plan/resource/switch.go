@@ -12,9 +12,10 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Switch is the live state of an Open vSwitch bridge: its ports, its flows and its link to a Linux
-// bridge. A script on the host sets all of this up, at boot and during an apply. Inventory changes
-// restart the unit that runs the script. This resource detects drift on the host.
+// Switch is the runtime state of an Open vSwitch bridge: its ports, its flows and its link to a
+// Linux bridge. A script on the host configures the bridge, at boot and during an apply. When the
+// inventory changes, kinstall restarts the unit that runs the script. This resource is therefore
+// needed only to detect changes that were made on the host.
 type Switch struct {
 	Name     string
 	Datapath string // Open vSwitch datapath type: "system", "netdev"
@@ -28,7 +29,8 @@ type Switch struct {
 	Address string
 	Cable   *Cable
 	Script  string // path of the script
-	// Device is the path of a file that must exist. A preflight check verifies that.
+	// Device is the path of a device file that must exist on the host, or "". A preflight check
+	// reports a missing file.
 	Device string `json:"-"`
 }
 
@@ -39,7 +41,8 @@ type SwitchPort struct {
 	Options map[string]string
 }
 
-// Cable is an interface of the host that must be a port of a Linux bridge.
+// Cable is the network interface that connects the switch to a Linux bridge. It must be attached to
+// that bridge as a port.
 type Cable struct {
 	Name   string
 	Bridge string
@@ -48,7 +51,8 @@ type Cable struct {
 
 func (s Switch) ID() ID { return NewID(KindSwitch, s.Name) }
 
-// Queries omits interfaces, because they are always observed.
+// Queries returns the facts to collect for the switch. Network interfaces need no query, because
+// kinstall always collects them.
 func (s Switch) Queries() []fact.Query {
 	q := fact.Query{Kind: fact.KindSwitch, Name: s.Name}
 	if s.Flows != "" {
@@ -61,7 +65,8 @@ func (s Switch) Queries() []fact.Query {
 	return queries
 }
 
-// digest identifies the desired state. It excludes the flows, which a File tracks.
+// digest returns a hash of the switch's desired state. The hash does not cover the flows, because a
+// separate File resource manages them.
 func (s Switch) digest() string {
 	data, err := json.Marshal(s) // maps are sorted by encoding/json
 	if err != nil {

@@ -10,31 +10,35 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// Unit is the state of a systemd unit. The unit file is a separate File and one of the inputs. The
-// unit is restarted when an input's digest differs from the digest recorded at the unit's last
-// successful start. So if kinstall crashes after it writes a file, the next apply still restarts
-// the unit.
+// Unit is the desired state of a systemd unit: enabled and running. Its inputs are the resources
+// that it reads, including the unit file, which is a separate File.
+//
+// The unit is restarted when an input's digest differs from the digest recorded at the unit's last
+// successful start. So if kinstall crashes between writing a file and restarting the unit, the next
+// apply still restarts the unit.
 type Unit struct {
 	Name   string
 	Inputs []Input
-	// Parts holds digests of sections of the inputs, under IDs like
-	// "part:/etc/docker/daemon.json#network". They show which section of a file changed, and are
-	// recorded together with the inputs' digests.
+	// Parts holds digests of individual sections of the unit's configuration files, under IDs such
+	// as "part:/etc/docker/daemon.json#network". They are stored in the state file together with
+	// the digests of the whole files, so that Diff can tell which section changed.
 	Parts map[ID]string
 	// ReloadOn lists the inputs that the daemon can reload. If only these change, the unit is
 	// reloaded instead of restarted.
 	ReloadOn []ID
-	// NoBlock starts the unit without waiting for readiness. A quorum member becomes ready only
-	// together with its peers, so a later health check waits for all of them.
+	// NoBlock starts the unit without waiting until it is ready. An etcd member, for example,
+	// becomes ready only when enough other members have started. A later health check waits for all
+	// of them.
 	NoBlock bool
 	// BeforeStart is a shell script that runs on the host when an apply starts the unit.
 	BeforeStart string
 	// Docker is set for dockerd's own unit.
 	Docker *Docker
-	// Replaces lists the units that listen on the same port until this unit takes over.
+	// Replaces lists the old units that currently listen on this unit's port. When kinstall starts
+	// this unit, it tells the old units to stop listening.
 	Replaces []Replaced
-	// Idle lists unneeded units that this unit's packages started. They are stopped when this unit
-	// starts.
+	// Idle lists other units that start automatically when this unit's packages are installed, and
+	// that the cluster does not need. kinstall stops them when it starts this unit.
 	Idle []string
 	// Allowed lists the SELinux permissions that the daemon needs beyond the default policy.
 	Allowed Allowed
@@ -46,8 +50,8 @@ type Allowed struct {
 	Ports    []int    // TCP ports where web servers may listen
 }
 
-// Replaced is a unit that hands over to another unit on the same host. A separate step deletes it
-// when it is no longer needed.
+// Replaced is an old unit whose port another unit on the same host takes over. A separate step
+// deletes the old unit when it is no longer needed.
 type Replaced struct {
 	Unit string
 	// Quit is the signal, such as "QUIT", that makes the main process stop listening but keep
@@ -62,14 +66,14 @@ type Docker struct {
 	// Bridge is the address docker0 must have, with its prefix length
 	// ("10.1.10.1/24"); "" where there is no docker0.
 	Bridge string
-	// Network is the ID of the configuration section that defines docker0.
+	// Network is the key in Unit.Parts of the configuration section that defines docker0.
 	Network ID
 }
 
 // DockerBridge is the interface of Docker's default network.
 const DockerBridge = "docker0"
 
-// fieldContainers is the field of a change that stops and starts containers.
+// fieldContainers is the name of the Field that marks a Change as restarting all containers.
 const fieldContainers = "containers"
 
 // RestartsContainers reports whether applying the change restarts every running container on the
@@ -78,7 +82,8 @@ func (c Change) RestartsContainers() bool {
 	return slices.ContainsFunc(c.Fields, func(f Field) bool { return f.Name == fieldContainers })
 }
 
-// Recorded adds the digests of the unit's Parts to the digests of its inputs.
+// Recorded takes the digests of the unit's inputs, and adds the digests in u.Parts to the same map.
+// The result is the map to store in the state file.
 func (u Unit) Recorded(digests map[string]string) map[string]string {
 	for id, digest := range u.Parts {
 		digests[string(id)] = digest
@@ -98,7 +103,8 @@ func (u Unit) Queries() []fact.Query {
 	return queries
 }
 
-// Digests returns the digest of each input that is known.
+// Digests returns the digests of the unit's inputs, by resource ID. It omits inputs whose digest
+// can't be computed yet.
 func (u Unit) Digests(facts fact.Set) map[string]string {
 	digests, _ := inputDigests(u.Inputs, facts)
 	return digests
@@ -191,11 +197,12 @@ func (u Unit) Diff(facts fact.Set) (Change, error) {
 // startMargin is the tolerance for comparing a process's start time with file timestamps.
 const startMargin = 100 * time.Millisecond
 
-// compareProcess checks that a running unit still uses the inputs that kinstall started it with.
-// That is true if the state records the unit's current process. After a crash, a reboot or a manual
-// restart, the unit has a different process, which read the files when it started. The unit is then
-// restarted or reloaded if a file was written after that start, or differs from the recorded
-// content.
+// compareProcess checks that a running unit uses the current versions of its input files. That is
+// certain if the unit still has the process that kinstall started.
+//
+// After a crash, a reboot or a manual restart, the unit has a different process, which read the
+// files when it started. If a file was written after that start, or differs from the content that
+// kinstall wrote, the function sets the action to Restart or Reload.
 func (u Unit) compareProcess(change *Change, facts fact.Set, found fact.Unit, record fact.Record) error {
 	if record.Started != "" && found.Started != "" && record.Started != found.Started {
 		var stale []string
@@ -226,8 +233,9 @@ func (u Unit) compareProcess(change *Change, facts fact.Set, found fact.Unit, re
 	return nil
 }
 
-// notAsStarted checks an input's files against a process that started at the given time. It returns
-// the reason why the process may have read a wrong version of a file, or "" if there is none.
+// notAsStarted checks whether a process that started at the given time may have read a wrong
+// version of one of the input's files. It returns the reason for that suspicion, or "" if all files
+// are correct and older than the process.
 func notAsStarted(input Input, facts fact.Set, began time.Time) (string, error) {
 	record, _ := recorded(facts, input.ID())
 	for _, q := range input.Queries() {
