@@ -19,10 +19,10 @@ type Addon struct {
 	// overrides all of them.
 	ValuesFiles []string
 	Images      []string      // images that kinstall imports on the nodes
-	After       []string      // add-ons whose pods must be ready first
+	After       []string      // other add-ons whose pods must be ready before this one is applied
 	Timeout     time.Duration // applies to each of the add-on's steps and waits
 
-	Block hcl.Range // for messages
+	Block hcl.Range // position of the addon block in the inventory, for error messages
 }
 
 func addonBlock() *block {
@@ -66,12 +66,13 @@ func addonBlock() *block {
 	}
 }
 
-// addons checks the addon blocks. `after` may name only earlier blocks, which rules out cycles.
+// addons validates the addon blocks. The attribute `after` may name only add-ons that are declared
+// earlier in the file, so add-ons can't wait for each other in a cycle.
 func (r *rules) addons() {
 	var above []string
 	for _, a := range r.inv.Addons {
 		if !r.good(&a.Name) {
-			return // `after` may refer to this block
+			return // an `after` list may name this add-on, so further checks could report false errors
 		}
 		if r.rolesKnown() && r.standalone() {
 			r.report(addonWithoutCluster.at(r.subject(&a.Name, a), "No host is a node of Kubernetes, and %q is an add-on.", a.Name))

@@ -19,7 +19,8 @@ type Artifacts struct {
 	CAFile string
 	// HostsDownload makes each host download binaries itself, if it can.
 	HostsDownload bool
-	// MirrorHosts receive each file once per apply and serve it to the other hosts on MirrorPort.
+	// MirrorHosts names the hosts that act as a download cache. They receive each file once per
+	// apply, and the other hosts download it from them on MirrorPort.
 	MirrorHosts []string
 	// SHA256 pins digests by artifact name ("kubelet", "etcd", "image/pause"). They override the
 	// source's checksum files.
@@ -66,8 +67,8 @@ func artifactsBlock() *block {
 	}
 }
 
-// artifacts reports unknown mirror hosts and digests of unknown artifacts. A misspelled name would
-// silently pin nothing.
+// artifacts reports unknown names in artifacts.mirror_hosts and artifacts.sha256. Without this
+// check, the digest for a misspelled artifact name would be silently ignored.
 func (r *rules) artifacts() {
 	a := &r.inv.Artifacts
 	if r.good(&a.MirrorHosts) {
@@ -97,8 +98,8 @@ func (r *rules) artifacts() {
 	}
 }
 
-// releaseNames returns the artifacts that artifacts.sha256 can pin in addition to the user's
-// images. plan.Releases uses the same names.
+// releaseNames returns the names of kinstall's built-in artifacts. The attribute artifacts.sha256
+// accepts these names, and the names of the user's images. plan.Releases uses the same names.
 func releaseNames() []string {
 	names := []string{
 		"cni-plugins", "containerd", "cri-dockerd", "docker", "etcd", "flannel", "kube-proxy", "kubelet", "runc",
@@ -133,7 +134,7 @@ func artifactSource() kind {
 		u, err := url.Parse(s)
 		switch {
 		case err != nil || anyText(s) != nil:
-			// url.Error repeats the URL, which might hold a password.
+			// Don't include err in the message: it quotes the URL, which might hold a password.
 			return "", problemf(invalidSource, "The value is not a URL.").secret()
 		case u.User != nil:
 			return "", problemf(invalidSource, "The URL contains a user name or password.").secret().

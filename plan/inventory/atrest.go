@@ -21,13 +21,13 @@ const (
 type AtRest struct {
 	Provider  string   // one of the providers above
 	Resources []string // resources to encrypt, sorted
-	// Key names the key for new writes, or the KMS plugin. The name is a prefix of each value in
-	// etcd.
+	// Key is the name of the key that encrypts new writes, or the name of the KMS plugin. API
+	// servers include this name in the prefix of each encrypted value in etcd.
 	Key string
-	// KeyFile is a local file with the key in base64. If it is "", the key of that name in pki.dir
-	// is used or generated.
+	// KeyFile is a local file with the key in base64. If it is "", kinstall uses the key in pki.dir
+	// whose name is in the field Key, and generates that key if it is missing.
 	KeyFile string
-	// KeyPlace is where the inventory names KeyFile, as FILE:LINE.
+	// KeyPlace is the position of the attribute key_file in the inventory, as FILE:LINE.
 	KeyPlace string
 	// Endpoint is the KMS plugin's socket: "unix:///var/run/kmsplugin/socket.sock". Timeout limits
 	// each request to the plugin.
@@ -106,11 +106,12 @@ func (r *rules) atRest() {
 	}
 }
 
-// encryptionKey accepts names that are safe in file names and in the prefix of etcd values, which
-// ends at a colon.
+// encryptionKey validates the name of an encryption key. The name becomes part of a file name and
+// of the prefix of values in etcd. It must not contain a colon, because a colon ends that prefix.
 var encryptionKey = matching(`^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$`, invalidName,
 	"is not a valid key name: expected at most 63 lower-case letters, digits, '-' and '.', beginning and ending with a letter or digit.", "Write it like \"2026-11\".")
 
-// kmsSocket limits the path to 107 bytes, the kernel's maximum (unix(7)).
+// kmsSocket validates the endpoint of a KMS plugin. The socket must be in KMSDirectory, and its
+// path may have at most 107 bytes, which is the kernel's limit (unix(7)).
 var kmsSocket = matching(`^unix://`+KMSDirectory+`/[A-Za-z0-9][A-Za-z0-9._-]{0,87}$`, invalidPath, "is not a socket in "+KMSDirectory+".",
 	"Put the plugin's socket in that directory, and write it like \"unix://"+KMSDirectory+"/socket.sock\".")

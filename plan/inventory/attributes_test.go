@@ -10,13 +10,13 @@ import (
 // textAttribute is an attribute or label that accepts user text.
 type textAttribute struct {
 	Path   []string // the enclosing blocks, outermost first
-	Labels []string `json:",omitempty"` // the attribute exists only if the last block has one of these labels
-	Name   string   `json:",omitempty"` // "" for the last block's label
+	Labels []string `json:",omitempty"` // if set, the attribute exists only if the innermost block has one of these labels
+	Name   string   `json:",omitempty"` // the attribute's name; "" stands for the label of the innermost block
 	Shape  string   // "text", "list", "map", "keys" or "settings"
 }
 
-// TestTextAttributes generates the list that package plan uses to test user text in every
-// attribute.
+// TestTextAttributes generates the list of all attributes that accept text. The tests of package
+// plan read this list, and put user text into each attribute.
 func TestTextAttributes(t *testing.T) {
 	var all []textAttribute
 	var walk func(path []string, b *block)

@@ -13,8 +13,9 @@ type Audit struct {
 	// PolicyFile is the absolute local path of an audit.k8s.io/v1 Policy, or "" for the built-in
 	// policy.
 	PolicyFile string
-	// LogPath is on the control-plane nodes. MaxAge (days), MaxBackups (files) and MaxSize
-	// (megabytes) limit retention.
+	// LogPath is the path of the audit log on the control-plane nodes. MaxAge (in days) and
+	// MaxBackups (a number of files) limit the rotated logs that are kept. MaxSize is the size in
+	// megabytes at which the log is rotated.
 	LogPath                     string
 	MaxAge, MaxBackups, MaxSize int
 	// WebhookFile is a local kubeconfig for a webhook that also receives the events, or "".
@@ -62,8 +63,8 @@ func (d *decoder) completeAudit(inv *Inventory, hosts []*hostDecl) {
 	}
 }
 
-// logFile accepts a log path in a dedicated directory, because kinstall restricts that directory to
-// root.
+// logFile validates the path of the audit log. The log needs a dedicated directory, because
+// kinstall makes that directory accessible only to root.
 func logFile(s string) *problem {
 	if f := hostPath(s); f != nil {
 		return f

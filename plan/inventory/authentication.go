@@ -26,8 +26,8 @@ type OIDC struct {
 	CAFile                  string // absolute local path; "": the system's CAs
 	UsernameClaim           string // default: sub
 	UsernamePrefix          *string
-	GroupsClaim             string  // "": tokens name no groups
-	GroupsPrefix            *string // nil without GroupsClaim
+	GroupsClaim             string  // "" means that groups are not read from tokens
+	GroupsPrefix            *string // nil if GroupsClaim is ""
 	RequiredClaims          map[string]string
 }
 
@@ -190,7 +190,8 @@ func (r *rules) providers(all []*OIDC) {
 	}
 }
 
-// excludedArgs reports API server flags that conflict with a block.
+// excludedArgs reports an error for each flag in api_server.args for which the given function
+// returns true. The first argument explains why such flags conflict with an inventory block.
 func (r *rules) excludedArgs(why string, excluded func(flag string) bool) {
 	component := &r.inv.APIServer
 	for _, flag := range slices.Sorted(maps.Keys(component.Args)) {
@@ -229,8 +230,8 @@ func namePrefix(s string) *problem {
 	return anyText(s)
 }
 
-// optionalText is the kind of a string that is stored as a pointer, to distinguish "" from an unset
-// attribute.
+// optionalText returns the attribute type for a string that may be empty. The value is stored as a
+// pointer, so that "" differs from an unset attribute.
 func optionalText(g grammar) kind {
 	return written("text", func(_ env, s string) (*string, *problem) { return &s, g(s) })
 }

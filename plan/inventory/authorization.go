@@ -23,14 +23,14 @@ type Authorization struct {
 	AllowABAC      bool
 }
 
-// AuthorizationWebhook is a `webhook "NAME"` block of the authorization.
+// AuthorizationWebhook is a `webhook "NAME"` block inside the `authorization` block.
 type AuthorizationWebhook struct {
 	Name           string
 	KubeconfigFile string // absolute local path; the file is secret
 	// BeforeRBAC lets the webhook deny requests that RBAC would allow. Otherwise it can only allow
 	// additional requests.
 	BeforeRBAC bool
-	// FailurePolicy: FailureNoOpinion | FailureDeny.
+	// FailurePolicy is FailureNoOpinion or FailureDeny. It applies if the webhook does not respond.
 	FailurePolicy                           string
 	MatchConditions                         []string // CEL; the webhook is called only if all are true
 	Timeout, AuthorizedTTL, UnauthorizedTTL time.Duration
@@ -145,8 +145,8 @@ func (r *rules) authorization() {
 // adds.
 const maxConditions = 60
 
-// matchConditions compiles expressions as an API server of the cluster's version
-// does.
+// matchConditions validates a webhook's CEL expressions. It compiles them in the same way as an API
+// server of the cluster's Kubernetes version.
 func (r *rules) matchConditions(w *AuthorizationWebhook) {
 	version := &r.inv.Cluster.Version
 	if len(w.MatchConditions) == 0 || !r.good(&w.MatchConditions, version) || *version == "" {
@@ -162,7 +162,7 @@ func (r *rules) matchConditions(w *AuthorizationWebhook) {
 		for _, err := range errs {
 			detail := err.Error()
 			var invalid *field.Error
-			if errors.As(err, &invalid) { // drop the field path, which the source range replaces
+			if errors.As(err, &invalid) { // omit the error's field path, because the diagnostic already points to the source line
 				detail = strings.TrimPrefix(invalid.Detail, "compilation failed: ERROR: <input>:")
 			}
 			r.report(invalidAccess.at(r.subject(&w.MatchConditions, w, i), "The API server would reject the expression: %s", detail).
@@ -171,9 +171,9 @@ func (r *rules) matchConditions(w *AuthorizationWebhook) {
 	}
 }
 
-// ExpressionEnvironment returns the CEL environment in which API servers of a version compile
-// expressions. API servers use the environment of the previous minor version, so that both versions
-// can run side by side.
+// ExpressionEnvironment returns the CEL environment in which API servers of the given Kubernetes
+// version compile expressions. That is the environment of the previous minor version, so that old
+// and new API servers accept the same expressions during an upgrade.
 func ExpressionEnvironment(kubernetes string) *environment.EnvSet {
 	v, err := version.ParseGeneric(kubernetes)
 	if err != nil {
@@ -200,7 +200,8 @@ func webhookName(s string) *problem {
 // maxExpression bounds a CEL expression, in bytes.
 const maxExpression = 8 << 10
 
-// celText checks an expression without compiling it.
+// celText checks the length and the characters of a CEL expression. matchConditions compiles the
+// expression later.
 func celText(s string) *problem {
 	switch {
 	case strings.TrimSpace(s) == "":

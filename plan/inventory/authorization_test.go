@@ -2,7 +2,8 @@ package inventory
 
 import "testing"
 
-// An inventory without Kubernetes has no Kubernetes version, so expressions can't be compiled.
+// An inventory without Kubernetes may still have authentication and authorization blocks. It must
+// load, although it has no Kubernetes version for compiling a webhook's CEL expressions.
 func TestAccessWithoutKubernetes(t *testing.T) {
 	inv := mustLoad(t, `cluster "c" {}
 

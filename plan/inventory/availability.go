@@ -2,10 +2,11 @@ package inventory
 
 import "slices"
 
-// singlePointsOfFailure warns about each machine that a highly available cluster depends on. The
-// inventory must have no errors, and inv.Hosts must be in the order of r.hosts.
+// singlePointsOfFailure warns about each machine whose failure alone would disrupt a cluster with
+// three or more control-plane nodes. Call it only for an inventory without errors. r.inv.Hosts and
+// r.hosts must have the same order.
 func (r *rules) singlePointsOfFailure() {
-	if len(r.with(RoleMaster)) < localFrom { // from localFrom on, inv.LoadBalancer is never nil
+	if len(r.with(RoleMaster)) < localFrom { // with at least this many control-plane nodes, r.inv.LoadBalancer is never nil
 		return
 	}
 	r.singleEndpoint()
@@ -21,8 +22,8 @@ func (r *rules) singlePointsOfFailure() {
 	}
 }
 
-// singleEndpoint warns if clients reach the API through one host. It assumes that an endpoint
-// outside the inventory is highly available.
+// singleEndpoint warns if all clients reach the API through a single host. If the endpoint is not a
+// host of the inventory, the function assumes that it is highly available.
 func (r *rules) singleEndpoint() {
 	const lost = "If %s fails, workers and users can't reach the API: "
 	const orLocal = " Or remove the load_balancer block and cluster.endpoint, so that each node runs its own load balancer."
@@ -39,13 +40,14 @@ func (r *rules) singleEndpoint() {
 	h, at := r.hosts[i], r.subject(&c.Endpoint, c)
 	switch {
 	case r.inv.BalancesLocally():
-		// The default endpoint is accepted, because kubeconfigs have a context for each node.
+		// Don't warn about the default endpoint. Kubeconfigs have a context for each control-plane
+		// node, so users can switch to another node.
 		if r.isSet(&c.Endpoint) {
 			r.report(singlePoint.at(at, "If %s fails, users of the endpoint %q can't reach the API.", h.called(), c.Endpoint).
 				advise("Use your own load balancer, or a DNS name with the addresses of all control-plane nodes, and add it to cert_sans. Or remove endpoint, and use the kubeconfig's context of another control-plane node after a failure."))
 		}
 	case !r.inv.Balances(h.Name) || c.Endpoint.Port != lb.Port:
-		// endpointListens has warned that the endpoint is one API server
+		// The endpoint is a single API server, and endpointListens has already warned about that.
 	case lb.VirtualAddress.IsValid():
 		r.report(singlePoint.at(at, lost+"the endpoint points to that host instead of the virtual IP.", h.called()).
 			advise("Remove endpoint, or write %q.", endpointAt(lb.VirtualAddress, lb.Port)))
@@ -76,7 +78,8 @@ func (r *rules) singleWorkloadNode() {
 	}
 }
 
-// only returns the matching host, or nil unless exactly one host matches.
+// only returns the host for which the given function returns true. It returns nil if there is no
+// such host, or more than one.
 func (r *rules) only(matches func(Host) bool) *hostDecl {
 	i := slices.IndexFunc(r.inv.Hosts, matches)
 	if i < 0 || slices.ContainsFunc(r.inv.Hosts[i+1:], matches) {

@@ -95,7 +95,7 @@ func TestExamplesHaveNoSinglePointOfFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, file := range append(files, "../../inventories/vagrant/inventory.hcl", "starter.hcl") {
-		// The lab saves machines, and says so in its inventory.
+		// Skip lab.hcl, which accepts single points of failure in order to use fewer machines.
 		if filepath.Base(file) == "lab.hcl" || strings.HasSuffix(file, ".lock.hcl") {
 			continue
 		}

@@ -9,8 +9,8 @@ import (
 type Backup struct {
 	Enabled   bool          // default true
 	Every     time.Duration // default 12h
-	Keep      int           // snapshots on each member; default 5
-	Directory string        // on the members; default /var/lib/etcd-backups
+	Keep      int           // number of snapshots that each etcd member keeps; default 5
+	Directory string        // snapshot directory on the etcd hosts; default /var/lib/etcd-backups
 	// After is a shell command that runs after each new snapshot, or "".
 	After string
 }

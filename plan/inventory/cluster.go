@@ -11,7 +11,8 @@ type Cluster struct {
 	Version  string // Kubernetes version without the leading v: "1.36.3"; may be "" without Kubernetes
 	Endpoint Endpoint
 	PodCIDR  netip.Prefix // default 10.244.0.0/16
-	// PodSubnetSize is the prefix length of one host's part of PodCIDR; default 24.
+	// PodSubnetSize is the prefix length of the subnet that each host gets from PodCIDR. The
+	// default is 24.
 	PodSubnetSize int
 	ServiceCIDR   netip.Prefix // default 10.96.0.0/12
 	// PodCIDRv6, PodSubnetSizeV6 (default 64) and ServiceCIDRv6 are set only in a dual-stack
@@ -28,8 +29,8 @@ type Cluster struct {
 	CertValidity    time.Duration
 	CertRenewBefore time.Duration
 	CAValidity      time.Duration
-	// Hardening selects the rules of package hardening: HardeningCIS (default) or
-	// HardeningBaseline.
+	// Hardening selects which security rules of package hardening apply: HardeningCIS (the default)
+	// or HardeningBaseline.
 	Hardening string
 	// FeatureGates apply to all Kubernetes components: name → "true" or "false".
 	FeatureGates map[string]string

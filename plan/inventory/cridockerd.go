@@ -6,21 +6,22 @@ import (
 	"github.com/hashicorp/hcl/v2"
 )
 
-// With webSocketsGate, the kubelet itself translates WebSocket streams for the runtime. It then
-// uses HTTPS for cri-dockerd's streaming URL, which has no scheme and serves HTTP
-// (https://github.com/Mirantis/cri-dockerd/issues/569).
+// The feature gate webSocketsGate breaks `kubectl exec` and `kubectl attach` on cri-dockerd. With
+// the gate on, the kubelet itself connects to the runtime's streaming URL to translate WebSocket
+// streams. cri-dockerd's URL has no scheme, so the kubelet uses HTTPS, but cri-dockerd serves only
+// HTTP (https://github.com/Mirantis/cri-dockerd/issues/569).
 const (
 	webSocketsGate   = "ExtendWebSocketsToKubelet"
-	webSocketsSince  = "1.36" // on by default
-	webSocketsLocked = "1.38" // can't be turned off
+	webSocketsSince  = "1.36" // first Kubernetes version with the feature gate on by default
+	webSocketsLocked = "1.38" // first Kubernetes version that can't turn the feature gate off
 )
 
 var brokenStreaming = newClass(hcl.DiagWarning, "kubectl exec fails with cri-dockerd",
 	"cri-dockerd, at least up to 0.4.4, does not work with the feature gate "+webSocketsGate+". `kubectl exec` and `kubectl attach` fail.",
 	"Keep the gate off, which needs a Kubernetes version before "+webSocketsLocked+". Use containerd for new clusters.")
 
-// APIServerGates returns the feature gates that the runtime needs on API servers. The inventory's
-// gates override them.
+// APIServerGates returns the feature gates that API servers need for the chosen container runtime.
+// Feature gates that the user sets in the inventory take precedence.
 func (inv *Inventory) APIServerGates() map[string]string {
 	gates, minor := map[string]string{}, MinorOf(inv.Cluster.Version)
 	if inv.Runtime.Kind == RuntimeDocker && CompareVersions(minor, webSocketsSince) >= 0 && CompareVersions(minor, webSocketsLocked) < 0 {
@@ -29,8 +30,9 @@ func (inv *Inventory) APIServerGates() map[string]string {
 	return gates
 }
 
-// dockerStreaming warns if webSocketsGate stays on in a cluster with cri-dockerd. That is no error,
-// because pods still run, and a later cri-dockerd may work with the gate.
+// dockerStreaming warns if a cluster with cri-dockerd has the feature gate webSocketsGate on, which
+// breaks `kubectl exec`. This is only a warning, because pods still run, and a later version of
+// cri-dockerd may support the feature.
 func (r *rules) dockerStreaming() {
 	cluster := &r.inv.Cluster
 	if r.inv.Runtime.Kind != RuntimeDocker || !r.good(&cluster.Version, &cluster.FeatureGates) || !slices.ContainsFunc(r.hosts, (*hostDecl).IsNode) {

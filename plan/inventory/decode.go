@@ -24,32 +24,36 @@ type decoder struct {
 	// givenUnknown is true if a variables file could not be read.
 	givenUnknown bool
 
-	// Both maps are keyed by a pointer to a field. The map src holds the field's source position.
-	// The map bad marks the fields whose error was already reported. Cross-field rules skip those
-	// fields, so that each problem is reported once.
+	// The keys of both maps are pointers to decoded struct fields. d.src holds the position at
+	// which the inventory sets a field. d.bad marks the fields for which an error was already
+	// reported. Checks that involve several fields skip the marked ones, so that each problem is
+	// reported once.
 	src map[any]origin
 	bad map[any]bool
-	// headers holds the source range of each block's header, by the block's target struct.
+	// headers holds the source range of each block's header. The key is a pointer to the struct
+	// that the block was decoded into.
 	headers map[any]hcl.Range
-	// functionNames are the functions that expressions may call, in the order of the reference. A
-	// lock file has none.
+	// functionNames lists the functions that expressions may call, in the order of the reference
+	// documentation. The list is empty while a lock file is decoded.
 	functionNames []string
-	// forKubernetes holds errors about missing attributes. They are reported only if the inventory
-	// has Kubernetes.
+	// forKubernetes holds errors about missing attributes that only Kubernetes needs. The errors
+	// are dropped if the inventory turns out to have no Kubernetes cluster.
 	forKubernetes []*problem
-	// hostsUnknown is true if a host block could not be expanded. Rules that count or look up hosts
-	// are then skipped, because they would mislead.
+	// hostsUnknown is true if a host block could not be expanded into its hosts, so that the list
+	// of hosts is incomplete. Checks that count or look up hosts are then skipped, because they
+	// would report false errors.
 	hostsUnknown bool
 }
 
-// origin is the place of an attribute or label in the source.
+// origin is the position of an attribute or label in the source file, together with its expression.
 type origin struct {
 	rng  hcl.Range
 	expr hclsyntax.Expression // nil for labels
 	ctx  *hcl.EvalContext
 }
 
-// at returns the range of an element inside the value.
+// at returns the source range of the attribute's value. If map keys or list indices are given, it
+// returns the range of that nested element.
 func (o origin) at(path ...any) *hcl.Range {
 	rng := o.rng
 	if o.expr != nil {
@@ -58,8 +62,9 @@ func (o origin) at(path ...any) *hcl.Range {
 	return &rng
 }
 
-// rangeAt returns the range of the element at path. It descends only into object and list literals,
-// and otherwise returns the range of the enclosing expression.
+// rangeAt returns the source range of a nested element of an expression. The path lists the map
+// keys and list indices that lead to the element. The function can look only inside object and list
+// literals. At any other expression, it stops and returns that expression's range.
 func rangeAt(expr hclsyntax.Expression, ctx *hcl.EvalContext, path []any) hcl.Range {
 	for len(path) > 0 {
 		switch e := expr.(type) {
@@ -114,7 +119,8 @@ func place(rng hcl.Range) string {
 	return fmt.Sprintf("%s:%d", rng.Filename, rng.Start.Line)
 }
 
-// good reports whether all of the fields hold a valid value or a default.
+// good reports whether no error has been reported for any of the given fields. Each argument is a
+// pointer to a decoded field.
 func (d *decoder) good(ptrs ...any) bool {
 	return !slices.ContainsFunc(ptrs, func(ptr any) bool { return d.bad[ptr] })
 }
@@ -124,7 +130,8 @@ func (d *decoder) isSet(ptr any) bool {
 	return ok
 }
 
-// body fills target from the attributes and nested blocks of one block.
+// body decodes the attributes and nested blocks of one HCL block into the struct that target points
+// to.
 func (d *decoder) body(b *block, body *hclsyntax.Body, header hcl.Range, target any, sc scope) {
 	misspelt := make(map[string]bool)
 	for _, name := range sourceOrder(body.Attributes) {
@@ -214,7 +221,7 @@ func (b *block) instead(name string) string {
 	return elsewhere(name, b)
 }
 
-// nestedBlocks decodes the blocks inside body by the schema of b.
+// nestedBlocks decodes the blocks inside an HCL body. b is the schema of the enclosing block.
 func (d *decoder) nestedBlocks(b *block, body *hclsyntax.Body, target any, sc scope) {
 	first := make(map[string]*hclsyntax.Block)
 	for _, blk := range body.Blocks {
@@ -318,13 +325,14 @@ func (d *decoder) attribute(b *block, a attr, at *hclsyntax.Attribute, target an
 	}
 	d.src[ptr] = origin{rng: at.Expr.Range(), expr: at.Expr, ctx: sc.ctx}
 	if !ok || !v.IsWhollyKnown() {
-		d.bad[ptr] = true // the error is already reported, for this expression or for a value that it refers to
+		d.bad[ptr] = true // an error was already reported for this expression or for a value that it uses
 		return
 	}
 	d.store(a.kind, v, ptr)
 }
 
-// store converts and validates a value by its kind, and sets the field.
+// store converts v to the attribute type k, validates it, and writes it to the field that ptr
+// points to. If v is invalid, it reports the errors and marks the field in d.bad.
 func (d *decoder) store(k kind, v cty.Value, ptr any) {
 	o := d.src[ptr]
 	fail := func(f *problem) {
@@ -344,13 +352,14 @@ func (d *decoder) store(k kind, v cty.Value, ptr any) {
 	secret := slices.ContainsFunc(problems, func(f *problem) bool { return adviceOf(&f.Diagnostic).HideSource })
 	for _, f := range problems {
 		if secret {
-			f.secret() // the secret may be on the same source line
+			f.secret() // hide the source line in every error, because they may all be on the line with the secret
 		}
 		fail(f)
 	}
 }
 
-// wrongTypeProblem finds the part of v that does not convert.
+// wrongTypeProblem returns the error for a value that can't be converted to the attribute type k.
+// For a list or map, the error points to the first element with the wrong type.
 func wrongTypeProblem(k kind, v cty.Value) *problem {
 	var path []any
 	found, want := v, k.want
@@ -378,8 +387,8 @@ func wrongTypeProblem(k kind, v cty.Value) *problem {
 	return f
 }
 
-// mismatch returns the first element that does not convert, and its key as a path element for
-// rangeAt.
+// mismatch returns the first element of a list or map that can't be converted to the wanted type.
+// It also returns the element's index or key, in the form that rangeAt expects.
 func mismatch(v cty.Value, want cty.Type) (key any, element cty.Value, ok bool) {
 	i := 0
 	for it := v.ElementIterator(); it.Next(); i++ {
@@ -395,7 +404,8 @@ func mismatch(v cty.Value, want cty.Type) (key any, element cty.Value, ok bool) 
 	return nil, cty.NilVal, false
 }
 
-// defaults fills the fields that have a fixed default and were not written.
+// defaults fills in each attribute that has a fixed default and that the inventory does not set. It
+// also processes nested blocks.
 func (d *decoder) defaults(b *block, target any) {
 	for _, a := range b.attrs {
 		if a.fallback == "" || !b.has(a, target) {

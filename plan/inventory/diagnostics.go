@@ -16,11 +16,12 @@ import (
 type problemClass struct {
 	severity hcl.DiagnosticSeverity
 	summary  string
-	meaning  string // for the reference
+	meaning  string // explanation of the class in the reference documentation
 	hint     string // the default hint; advise replaces it with a specific one
 }
 
-// problemClasses lists all classes, in the order of the reference.
+// problemClasses lists all classes of errors and warnings, in the order of the reference
+// documentation.
 var problemClasses []*problemClass
 
 func newClass(severity hcl.DiagnosticSeverity, summary, meaning, hint string) *problemClass {
@@ -29,15 +30,16 @@ func newClass(severity hcl.DiagnosticSeverity, summary, meaning, hint string) *p
 	return c
 }
 
-// problem is a diagnostic of this package. A problem that a grammar returns has no source range
-// yet. Its field path holds the keys and indices that lead to the invalid element of the value.
+// problem is an error or warning about the inventory. Functions that validate a single value return
+// problems without a source range, and the decoder adds the range later. If the value is a list or
+// map, problem.path holds the keys and indices that lead to the invalid element.
 type problem struct {
 	hcl.Diagnostic
 	path []any
 }
 
-// at returns a diagnostic of this class. The detail says what was found and what was expected.
-// subject is nil if there is no source to point at.
+// at returns a problem of this class at the given source range, which may be nil. The formatted
+// text becomes the detail, and should say what was found and what was expected.
 func (c *problemClass) at(subject *hcl.Range, format string, args ...any) *problem {
 	return &problem{Diagnostic: hcl.Diagnostic{
 		Severity: c.severity,
@@ -52,15 +54,16 @@ func problemf(c *problemClass, format string, args ...any) *problem {
 	return c.at(nil, format, args...)
 }
 
-// at returns a copy of the problem with a subject.
+// at returns a copy of the problem that points to the given source range.
 func (p *problem) at(subject *hcl.Range) *problem {
 	located := *p
 	located.Subject = subject
 	return &located
 }
 
-// from adds the values of the expression's variables to the message. In a host group, these values
-// show which host has the problem.
+// from attaches the attribute's expression to the problem, so that the printed message shows the
+// values of the variables in it. In a host group, a value such as count.index shows which host has
+// the problem.
 func (p *problem) from(o origin) *problem {
 	if o.expr != nil {
 		p.Expression, p.EvalContext = o.expr, o.ctx
@@ -82,19 +85,20 @@ func (p *problem) suggest(word string, known []string) *problem {
 	return p
 }
 
-// secret hides the source line in the output.
+// secret marks the problem's source line as sensitive, so that the line is not printed.
 func (p *problem) secret() *problem {
 	p.Extra = &Advice{Hint: Hint(&p.Diagnostic), HideSource: true}
 	return p
 }
 
-// Advice is the Extra of this package's diagnostics. It keeps the hint separate from the
-// description of the problem.
+// Advice is the value that this package stores in hcl.Diagnostic.Extra. It keeps the hint on how to
+// fix a problem separate from the problem's description.
 type Advice struct {
 	Hint string
 	// HideSource is true if the source line may hold a secret.
 	HideSource bool
-	// MoreErrors and MoreWarnings count the omitted diagnostics that this one summarizes.
+	// MoreErrors and MoreWarnings are set only in the last diagnostic of a truncated list. They
+	// count the errors and warnings that were omitted.
 	MoreErrors, MoreWarnings int
 }
 
@@ -116,7 +120,8 @@ func Count(diags hcl.Diagnostics) (errors, warnings int) {
 	return errors, warnings
 }
 
-// adviceOf returns the zero Advice for diagnostics from the HCL library.
+// adviceOf returns a diagnostic's Advice. Diagnostics from the HCL library have none, so it returns
+// the zero value for them.
 func adviceOf(diag *hcl.Diagnostic) Advice {
 	if advice, ok := diag.Extra.(*Advice); ok && advice != nil {
 		return *advice
@@ -135,7 +140,7 @@ func (d *decoder) finish(path string) {
 		case diag.Subject == nil:
 			return hcl.Range{}
 		case diag.Subject.Filename == path:
-			return hcl.Range{Filename: " ", Start: diag.Subject.Start, End: diag.Subject.End} // before all others
+			return hcl.Range{Filename: " ", Start: diag.Subject.Start, End: diag.Subject.End} // the file name " " sorts before all real file names
 		}
 		return *diag.Subject
 	}
@@ -153,7 +158,7 @@ func (d *decoder) finish(path string) {
 	for _, diag := range d.diags {
 		k := key{diag.Summary, subject(diag)}
 		i := slices.IndexFunc(kept[k], func(other *hcl.Diagnostic) bool {
-			otherHost := diag.EvalContext != nil && other.EvalContext != nil && diag.EvalContext != other.EvalContext // of the same group
+			otherHost := diag.EvalContext != nil && other.EvalContext != nil && diag.EvalContext != other.EvalContext // true if the diagnostics are about different hosts of one host group
 			return other.Detail == diag.Detail || diag.Subject != nil && otherHost
 		})
 		if i >= 0 {
@@ -171,8 +176,8 @@ func (d *decoder) finish(path string) {
 	d.diags = limited(folded)
 }
 
-// limited truncates long messages and keeps at most maxDiagnostics, preferring errors to warnings.
-// A final diagnostic counts the rest.
+// limited shortens long messages and keeps at most maxDiagnostics diagnostics, dropping warnings
+// before errors. If it drops any, it appends a diagnostic that says how many.
 func limited(diags hcl.Diagnostics) hcl.Diagnostics {
 	for _, diag := range diags {
 		diag.Summary, diag.Detail = shortened(diag.Summary, 200), shortened(diag.Detail, 2000)

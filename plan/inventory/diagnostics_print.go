@@ -79,7 +79,7 @@ func (p printer) diagnostic(files map[string]*hcl.File, diag *hcl.Diagnostic) {
 	p.out.WriteByte('\n')
 }
 
-// snippet prints the first source line of the subject and underlines the subject.
+// snippet prints the position of a source range and its first line, and underlines the range.
 func (p printer) snippet(file *hcl.File, subject hcl.Range, code string) {
 	where := fmt.Sprintf("%s:%d,%d", subject.Filename, subject.Start.Line, subject.Start.Column)
 	if file != nil && file.Bytes != nil {
@@ -110,7 +110,8 @@ func (p printer) snippet(file *hcl.File, subject hcl.Range, code string) {
 // longestLine is how much of a source line is shown, in bytes.
 const longestLine = 200
 
-// window truncates a long line to the part around the subject.
+// window truncates a long source line to the part around the byte range from start to end. It also
+// returns the offsets of that range in the truncated line.
 func window(line string, start, end int) (string, int, int) {
 	if len(line) <= longestLine {
 		return line, start, end
@@ -134,7 +135,7 @@ func window(line string, start, end int) (string, int, int) {
 	return before + line[from:to] + after, start + shift, max(start, min(end, to)) + shift
 }
 
-// lineOf returns the source line in which the subject begins, and the subject's byte offsets within
+// lineOf returns the line in which a source range begins, and the byte offsets of the range within
 // that line.
 func lineOf(file *hcl.File, subject hcl.Range) (line string, start, end int, ok bool) {
 	if file == nil || subject.Start.Byte > len(file.Bytes) || subject.Start.Byte < 0 {
@@ -151,8 +152,9 @@ func lineOf(file *hcl.File, subject hcl.Range) (line string, start, end int, ok 
 	return line, start, end, true
 }
 
-// paragraph wraps and writes text. The argument lead is the prefix of the first line. The argument
-// taken is the width of that prefix without its indentation.
+// paragraph writes indented, wrapped text. The first argument is the prefix of the first line, such
+// as "Hint: " with its indentation. The second argument is the width of that prefix without the
+// indentation.
 func (p printer) paragraph(lead string, taken int, text string) {
 	if text == "" {
 		return
@@ -170,8 +172,8 @@ func (p printer) paragraph(lead string, taken int, text string) {
 	}
 }
 
-// wrap splits a line at spaces. Words longer than width are not split. The argument taken is the
-// number of columns already used on the first line.
+// wrap splits a line at spaces into lines of at most the given width. Longer words are not split.
+// The last argument is the number of columns that a prefix already uses on the first line.
 func wrap(line string, width, taken int) []string {
 	if width <= 10 || utf8.RuneCountInString(line)+taken <= width {
 		return []string{line}

@@ -11,9 +11,9 @@ import (
 type DNS struct {
 	Kind    string // coredns | none; default coredns
 	Version string // without v
-	// Upstreams resolve names outside the cluster: IP addresses, with a port if it is not 53. The
-	// default is the servers in /etc/resolv.conf of the node that runs the CoreDNS pod. The single
-	// element "none" turns off forwarding.
+	// Upstreams lists the DNS servers for names outside the cluster, as IP addresses with an
+	// optional port. By default, CoreDNS uses the servers in its node's /etc/resolv.conf. The list
+	// ["none"] turns off forwarding.
 	Upstreams []string
 	// Nodes is true if pods can resolve the names that kinstall adds to /etc/hosts on the hosts.
 	Nodes bool
@@ -128,11 +128,11 @@ func within(domain, other string) bool {
 	return domain == other || strings.HasSuffix(domain, "."+other)
 }
 
-// maxNameServers is the limit of CoreDNS' forward plugin.
+// maxNameServers is the maximum number of DNS servers that the forward plugin of CoreDNS accepts.
 const maxNameServers = 15
 
-// nameServers checks the number of servers. It rejects addresses in the service network, which
-// could make CoreDNS forward to itself.
+// nameServers checks that a list of DNS servers is not too long. It also rejects addresses in the
+// service network, because CoreDNS could then forward queries to itself.
 func (r *rules) nameServers(ptr, target any, servers []string) {
 	if len(servers) > maxNameServers {
 		r.report(noNameServer.at(r.subject(ptr, target), "There are %d DNS servers; CoreDNS accepts at most %d.", len(servers), maxNameServers))
@@ -143,7 +143,7 @@ func (r *rules) nameServers(ptr, target any, servers []string) {
 			addr, err = ap.Addr(), nil
 		}
 		if err != nil {
-			continue // "none"
+			continue // the element is "none", not an address
 		}
 		for _, s := range r.stacks() {
 			if r.hasServices(s) && s.services.Contains(addr) {
@@ -154,11 +154,12 @@ func (r *rules) nameServers(ptr, target any, servers []string) {
 	}
 }
 
-// noUpstream, as the only upstream, turns off forwarding.
+// noUpstream is the value of dns.upstreams that turns off forwarding. It must be the only element
+// of the list.
 const noUpstream = "none"
 
-// upstreams is a list of DNS servers. An empty list is stored as ["none"], to distinguish it from
-// an unset attribute.
+// upstreams returns the attribute type for dns.upstreams, a list of DNS servers. An empty list is
+// stored as ["none"], to distinguish it from an unset attribute.
 func upstreams() kind {
 	return kind{
 		name: "list of DNS servers",

@@ -13,8 +13,9 @@ import (
 type Endpoint struct {
 	Host string // DNS name or IP address
 	Port int
-	// Address is the IP address of Host. If Host is a name, kinstall maps it to Address in
-	// /etc/hosts on every host. Address is zero if DNS is expected to resolve the name.
+	// Address is the IP address of e.Host. If e.Host is a name, kinstall adds the name with this
+	// address to /etc/hosts on every host. Address is the zero value if the hosts must resolve the
+	// name through DNS instead.
 	Address netip.Addr
 }
 
@@ -27,7 +28,7 @@ func endpoint() kind {
 	return written("HOST:PORT", func(_ env, s string) (Endpoint, *problem) { return parseEndpoint(s) })
 }
 
-// parseEndpoint sets Address only if Host is an IP address.
+// parseEndpoint parses HOST:PORT. It sets Endpoint.Address only if HOST is an IP address.
 func parseEndpoint(s string) (Endpoint, *problem) {
 	if strings.Contains(s, "://") {
 		f := problemf(invalidEndpoint, "%s is a URL; expected HOST:PORT.", quote(s))
@@ -98,7 +99,7 @@ func (r *rules) endpoint() {
 		}
 		return
 	}
-	if !c.Endpoint.Address.IsValid() { // a name
+	if !c.Endpoint.Address.IsValid() { // the endpoint is a DNS name, so choose the address to map it to
 		switch h := r.named(c.Endpoint.Host); {
 		case h != nil:
 			c.Endpoint.Address = h.Address
@@ -118,8 +119,9 @@ func endpointAt(addr netip.Addr, port int) Endpoint {
 	return Endpoint{Host: addr.String(), Port: port, Address: addr}
 }
 
-// endpointListens checks the port of an endpoint that points to the VIP or to a host of the
-// inventory.
+// endpointListens checks that an API server or a load balancer listens on the endpoint's port. It
+// can check that only if the endpoint is the VIP or a host of the inventory. It returns false after
+// reporting an error.
 func (r *rules) endpointListens(balancers, masters []*hostDecl) bool {
 	e := &r.inv.Cluster.Endpoint
 	at := r.subject(e, &r.inv.Cluster)
@@ -204,9 +206,10 @@ func (r *rules) endpointFree() bool {
 	return true
 }
 
-// endpointResolves checks the endpoint's name if neither a load balancer host nor a single
-// control-plane node provides its address. It rejects in-cluster names of the API, such as
-// kubernetes.default.svc. Other names are assumed to resolve if the user lists them in cert_sans.
+// endpointResolves checks an endpoint name that kinstall can't add to /etc/hosts, because it has no
+// address for the name. Hosts must then resolve the name through DNS. The function rejects names
+// that only the cluster DNS knows, such as kubernetes.default.svc. It assumes that other names
+// resolve; endpointCovered checks that they are in cert_sans.
 func (r *rules) endpointResolves(masters []*hostDecl) bool {
 	c := &r.inv.Cluster
 	if c.Endpoint.Address.IsValid() || !r.good(&c.Domain) {
@@ -227,14 +230,16 @@ func (r *rules) endpointCovered(masters []*hostDecl) {
 	if !r.good(&c.Domain, &c.ServiceCIDR, &c.CertSANs, &c.PodCIDRv6, &c.ServiceCIDRv6) {
 		return
 	}
-	// r.inv has no hosts yet, but APIServerSANs needs them to look up load balancers.
+	// APIServerSANs looks up the load balancer's hosts in the inventory, but r.inv.Hosts is not
+	// filled in yet. Use a copy of the inventory that has the hosts.
 	view := *r.inv
 	for _, h := range r.hosts {
 		view.Hosts = append(view.Hosts, h.Host)
 	}
 	for _, h := range masters {
 		names, addresses := view.APIServerSANs(h.Host)
-		// If the endpoint is one control-plane node, only that node's certificate must cover it.
+		// If the endpoint's address belongs to one control-plane node, only that node's certificate
+		// must be valid for the endpoint.
 		direct := c.Endpoint.Address.IsValid() && c.Endpoint.Address != h.Address &&
 			slices.ContainsFunc(masters, func(m *hostDecl) bool { return m.Address == c.Endpoint.Address })
 		if covers(names, addresses, c.Endpoint.Host) || direct {

@@ -62,7 +62,7 @@ func etcdBlock() *block {
 func (d *decoder) completeEtcd(inv *Inventory, hosts []*hostDecl) {
 	n, e, version := &inv.Network, &inv.Etcd, &inv.Cluster.Version
 	if !d.isSet(&e.Access) && d.good(&e.Access, &n.Kind, &n.Store) && n.Kind == NetworkFlannel && n.Store == StoreEtcd {
-		e.Access = EtcdAccessRoles // every host has an etcd client certificate, so restrict its permissions
+		e.Access = EtcdAccessRoles // with flannel, every host has an etcd client certificate, so limit what those certificates allow
 	}
 	if d.isSet(&e.Version) {
 		return
@@ -71,7 +71,7 @@ func (d *decoder) completeEtcd(inv *Inventory, hosts []*hostDecl) {
 	case ok && d.good(version):
 		e.Version = r.etcd
 	case !d.isSet(version) && slices.ContainsFunc(hosts, func(h *hostDecl) bool { return h.Has(RoleEtcd) }):
-		e.Version = releases()[0].etcd // no Kubernetes, or the missing version is reported elsewhere
+		e.Version = releases()[0].etcd // use the newest default: there is no Kubernetes, or another check reports the missing cluster.version
 	default:
 		d.bad[&e.Version] = true
 	}
@@ -110,8 +110,8 @@ func (r *rules) etcd() {
 	}
 }
 
-// etcdAccess warns if clients would have too many permissions. It also rejects a member that has
-// the same name as an etcd user.
+// etcdAccess warns if etcd's clients would have more permissions than they need. If roles are
+// enabled, it also rejects an etcd host that has the same name as an etcd user.
 func (r *rules) etcdAccess(members []*hostDecl) {
 	n, e := &r.inv.Network, &r.inv.Etcd
 	if !r.good(&e.Access, &n.Kind, &n.Store) {

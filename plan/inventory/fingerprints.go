@@ -13,19 +13,22 @@ import (
 	ctyjson "github.com/zclconf/go-cty/cty/json"
 )
 
-// Present is the fingerprint of a block, and of a value that must not be recorded in any form.
+// Present is a fingerprint that only says that something is set. It is used for blocks, and for
+// values that must not be recorded even as a digest.
 const Present = "(set)"
 
 // DigestPrefix begins the fingerprint of a value that is recorded only as a digest.
 const DigestPrefix = "sha256:"
 
-// Fingerprints describes the resolved inventory as a flat map, for example `host "db".labels.zone`
-// to `"north"`. Two checkouts that differ only in comments, formatting, local paths or SSH access
-// have equal fingerprints.
+// Fingerprints returns a flat map from the path of each inventory setting to a fingerprint of its
+// value, for example from `host "db".labels.zone` to `"north"`. Two inventories have equal
+// fingerprints if they differ only in comments, formatting, local paths or SSH settings.
 //
-// A fingerprint is the value itself, its digest, or the constant Present. Present is used for any
-// value that may be a secret, because a short secret can be guessed from its digest. It is also
-// used for a local file, unless the map public has the file's content under its path.
+// A fingerprint is the value itself, its digest, or the constant Present. A value that may be a
+// secret gets Present, because a short secret can be guessed from its digest.
+//
+// The second argument maps the paths of non-secret local files to their content. A setting that
+// names one of these files gets the digest of the content. Any other local file gets Present.
 func Fingerprints(inv *Inventory, public map[string][]byte) map[string]string {
 	f := fingerprinter{all: map[string]string{}, public: public}
 	for _, b := range schema().blocks {
@@ -35,7 +38,7 @@ func Fingerprints(inv *Inventory, public map[string][]byte) map[string]string {
 	}
 	host := hostBlock()
 	host.blocks = nil
-	overrides := map[any]map[string]string{} // most hosts share one kubelet and one runtime
+	overrides := map[any]map[string]string{} // cache: most hosts point to the same Kubelet and Runtime structs
 	override := func(name string, describe func() *block, target any) {
 		if overrides[target] == nil {
 			overrides[target] = f.differences(describe(), target)
@@ -62,17 +65,18 @@ func DigestFingerprint(content []byte) string {
 	return fmt.Sprintf("%s%x", DigestPrefix, sum[:6])
 }
 
-// workstationSettings configure how kinstall runs, not the cluster. They may therefore differ
-// between workstations.
+// workstationSettings lists the settings that configure how kinstall runs, not the cluster. They
+// may differ between workstations, so they get no fingerprint.
 var workstationSettings = []string{
 	"ssh", "rollout", "pki.dir", "pki.encryption", "pki.signer", "encryption.key_file", "preparation.max_clock_skew",
 	"artifacts.source", "artifacts.ca_file", "artifacts.hosts_download", "artifacts.mirror_hosts",
 }
 
-// opaqueAttributes are scripts, chart values and logins, which often hold secrets.
+// opaqueAttributes lists the attributes for scripts, chart values and user names. They often hold
+// secrets, so their fingerprint is always Present.
 var opaqueAttributes = []string{"run", "unless", "values", "username"}
 
-// localPathKinds are the kinds whose values are paths on the workstation.
+// localPathKinds lists the names of the attribute types whose values are paths on the workstation.
 var localPathKinds = []string{"path", "list of paths", "path or URL", "list of paths and URLs", "map of files", "map of images"}
 
 // secretLike matches the names and values of free-form settings that may hold a credential.
@@ -86,7 +90,8 @@ type fingerprinter struct {
 	public map[string][]byte
 }
 
-// blocks adds all blocks of one type. prefix is empty or ends with a dot.
+// blocks adds the fingerprints of all blocks of type b. The prefix is the path of the enclosing
+// block followed by a dot, or "" at the top level.
 func (f fingerprinter) blocks(prefix string, b *block, outer any) {
 	if slices.Contains(workstationSettings, prefix+b.name) {
 		return
@@ -140,8 +145,8 @@ func (f fingerprinter) differences(b *block, target any) map[string]string {
 	return own.all
 }
 
-// flatten walks nested maps and calls the function leaf for each value in them. A list counts as
-// one value.
+// flatten walks nested maps, and calls the given function with the dotted path of each value that
+// is not a map. A list counts as one value.
 func flatten(path string, v cty.Value, leaf func(string, cty.Value)) {
 	if v.IsNull() {
 		return
@@ -176,8 +181,10 @@ func (f fingerprinter) localFile(path string, v cty.Value) {
 	}
 }
 
-// freeForm adds a flag or setting whose meaning kinstall does not know. Only numbers and
-// booleans are recorded as they are.
+// freeForm adds the fingerprint of a flag or setting whose meaning kinstall does not know. A
+// boolean is recorded as it is. Otherwise, if the name or value suggests a credential, the
+// fingerprint is Present. Of the remaining values, numbers are recorded as they are, and all others
+// as a digest.
 func (f fingerprinter) freeForm(path string, v cty.Value) {
 	text := jsonText(v)
 	_, err := strconv.ParseUint(strings.Trim(text, `"`), 10, 32)
@@ -196,7 +203,7 @@ func (f fingerprinter) freeForm(path string, v cty.Value) {
 func jsonText(v cty.Value) string {
 	text, err := ctyjson.SimpleJSONValue{Value: v}.MarshalJSON()
 	if err != nil {
-		panic(fmt.Sprintf("inventory: %v", err)) // valueOf made the value from JSON
+		panic(fmt.Sprintf("inventory: %v", err)) // can't happen: valueOf built this value from JSON
 	}
 	return string(text)
 }

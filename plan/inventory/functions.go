@@ -16,7 +16,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// callable is a function for expressions, with its entry in the reference.
+// callable is a function that inventory expressions can call, together with its documentation.
 type callable struct {
 	name string
 	use  string // example call
@@ -24,7 +24,8 @@ type callable struct {
 	fn   function.Function
 }
 
-// callables lists all functions by group. All are pure except file, which reads a local file.
+// callables lists all functions that expressions can call, grouped by topic. Only the HCL function
+// "file" does I/O: it reads a local file.
 func (d *decoder) callables() []callable {
 	return []callable{
 		{"cidrhost", `cidrhost("10.0.0.0/24", 5)`, "the address with that index in a network; a negative index counts from the end", cidrHost()},
@@ -230,7 +231,8 @@ func decodeJSON(text string) (cty.Value, error) {
 	return ctyjson.Unmarshal([]byte(text), t)
 }
 
-// jsonTooDeep reports whether JSON nests deeper than maxDepth, which protects recursive parsers.
+// jsonTooDeep reports whether JSON is nested deeper than maxDepth. Such input could overflow the
+// stack of a recursive parser.
 func jsonTooDeep(src []byte) bool {
 	depth, inString, escaped := 0, false, false
 	for _, b := range src {
@@ -252,7 +254,8 @@ func jsonTooDeep(src []byte) bool {
 	return false
 }
 
-// maxYAML limits the input of yamldecode, because the parser needs many times that much memory.
+// maxYAML is the maximum input size of yamldecode, in bytes. The YAML parser needs many times as
+// much memory as the size of its input.
 const maxYAML = 1 << 20
 
 func decodeYAML(text string) (cty.Value, error) {

@@ -9,11 +9,12 @@ import (
 	"unicode"
 )
 
-// grammar validates one string. It returns nil if the string is valid.
+// grammar is a function that validates one string. It returns nil if the string is valid.
 type grammar func(s string) *problem
 
-// matching returns a grammar that accepts strings that match pattern. The error message for another
-// string is that string in quotes, followed by the third argument. The hint may be empty.
+// matching returns a validator that accepts strings that match the regular expression. The error
+// message for an invalid string is that string in quotes, followed by the third argument. The hint
+// may be empty.
 func matching(pattern string, class *problemClass, what, hint string) grammar {
 	form := regexp.MustCompile(pattern)
 	return func(s string) *problem {
@@ -51,23 +52,25 @@ func settingText(s string) *problem {
 	return anyText(strings.NewReplacer("\n", "", "\t", "").Replace(s))
 }
 
-// unseen reports whether a character is unsafe in a configuration file. YAML parsers reject control
-// characters and noncharacters, and may treat separators as line breaks (YAML 1.2, 5.1).
-// Bidirectional control characters change the order in which text is displayed.
+// unseen reports whether a character is invisible and therefore unsafe in a configuration file.
+// YAML parsers reject control characters and noncharacters, and may treat Unicode line and
+// paragraph separators as line breaks (YAML 1.2, 5.1). Bidirectional control characters change the
+// order in which text is displayed.
 func unseen(r rune) bool {
 	return unicode.IsControl(r) || unicode.In(r, unicode.Bidi_Control, unicode.Noncharacter_Code_Point, unicode.Zl, unicode.Zp) || r == '\ufeff'
 }
 
 var urlPathForm = regexp.MustCompile(`^(/[A-Za-z0-9._~-]+)*/?$`)
 
-// plainURL accepts a scheme, host, port and simple path. Such a URL never needs quoting and can't
-// contain credentials.
+// plainURL returns a validator for URLs that have only one of the given schemes, a host, and
+// optionally a port and a simple path. Such a URL never needs quoting and can't contain
+// credentials.
 func plainURL(schemes ...string) grammar {
 	return func(s string) *problem {
 		u, err := url.Parse(s)
 		switch {
 		case err != nil:
-			return problemf(invalidText, "The value is not a URL.").secret() // url.Error repeats the URL, which might hold a password
+			return problemf(invalidText, "The value is not a URL.").secret() // omit err: it quotes the URL, which might hold a password
 		case u.User != nil:
 			return problemf(invalidText, "The URL contains a user name or password.").secret().
 				advise("Keep credentials out of the inventory, which is meant for version control.")

@@ -58,9 +58,10 @@ type Host struct {
 	// TunnelAddress is the tunnel endpoint for NetworkOpenVSwitch, with its prefix length. If it is
 	// zero, tunnels end at Address.
 	TunnelAddress netip.Prefix
-	// Kubelet and Runtime are the top-level settings merged with those of the host's pool and its
-	// own block. Hosts without overrides point to the inventory's own structs. Cluster-wide
-	// attributes are equal on all hosts.
+	// Kubelet and Runtime hold this host's effective settings: the top-level blocks, merged with
+	// the overrides of the host's pool and of its own block. Without overrides, they point to
+	// Inventory.Kubelet and Inventory.Runtime. Attributes that can't be overridden are equal on all
+	// hosts.
 	Kubelet *Kubelet
 	Runtime *Runtime
 	SSH     SSH
@@ -104,17 +105,19 @@ func (h Host) matches(roles []string, labels map[string]string) bool {
 	return true
 }
 
-// hostDecl is a host block during decoding. Until defaults are filled in, the field SSH holds only
-// the host's overrides. A label in the field Own may be null.
+// hostDecl is a host while its block is being decoded. Until the defaults are filled in, h.SSH
+// holds only the values from the host's own ssh block. In h.Own, a label with a nil value removes
+// an inherited label.
 type hostDecl struct {
 	Host   // labels, taints, kubelet and runtime are filled in last
 	Own    nodeSettings
 	Pool   string
-	pool   *poolDecl // nil for none
+	pool   *poolDecl // the pool that the field Pool names, or nil
 	header hcl.Range
 }
 
-// called returns the host's name for messages, even if the name is invalid.
+// called returns a phrase that identifies the host in messages. If the host has no valid name, the
+// phrase gives the position of its block.
 func (h *hostDecl) called() string {
 	if h.Name == "" {
 		return fmt.Sprintf("the host at %s", place(h.header))
@@ -217,7 +220,7 @@ func (d *decoder) hosts(body *hclsyntax.Body, sc scope) []*hostDecl {
 			continue
 		}
 		if len(blk.Labels) != 1 {
-			d.hostsUnknown = true // the check of the block's labels has reported the error
+			d.hostsUnknown = true // decoder.labels has already reported the wrong number of labels
 			continue
 		}
 		members, ok := d.members(blk, sc)
@@ -266,8 +269,8 @@ func (h *hostDecl) resolve(d *decoder) Host {
 	return h.Host
 }
 
-// declare is the inverse of resolve. It returns a declaration without a pool that resolves to the
-// given host. The declaration omits kubelet and runtime overrides.
+// declare converts a finished Host back to a hostDecl, and is the inverse of hostDecl.resolve. The
+// result has no pool, and omits the host's kubelet and runtime overrides.
 func declare(host Host) *hostDecl {
 	h := &hostDecl{Host: host, Own: nodeSettings{Labels: make(map[string]*string), Taints: host.Taints}}
 	for key, value := range host.Labels {
@@ -329,7 +332,8 @@ func (r *rules) roles() {
 	}
 }
 
-// machineNameForm matches names that both Linux and DNS accept: at most 64 bytes, in any case.
+// machineNameForm matches hostnames that both Linux and DNS accept. They have at most 64 bytes, and
+// may contain upper-case letters.
 var machineNameForm = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,62}[A-Za-z0-9])?$`)
 
 // machineName accepts a hostname as defined in hostname(7).

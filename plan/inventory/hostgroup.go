@@ -7,17 +7,18 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// member is one element of a host group.
+// member is one host of a host block, after count or for_each is expanded.
 type member struct {
-	suffix string // "" for a single host
+	suffix string // the index or key that is appended to the host's name; "" without count and for_each
 	scope  scope
 	origin origin // the source of the host's name
 }
 
-// maxGroup bounds one host group.
+// maxGroup is the maximum number of hosts that one count or for_each may create.
 const maxGroup = 10000
 
-// members evaluates count or for_each. If ok is false, an error was reported.
+// members expands a host block by its count or for_each attribute. A block with neither yields one
+// host. The second result is false if an error was reported.
 func (d *decoder) members(blk *hclsyntax.Block, sc scope) (members []member, ok bool) {
 	count, forEach := blk.Body.Attributes["count"], blk.Body.Attributes["for_each"]
 	single := []member{{scope: sc, origin: origin{rng: blk.LabelRanges[0]}}}

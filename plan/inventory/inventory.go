@@ -5,10 +5,14 @@
 // there is no error, the Inventory is complete: defaults are filled in, references resolve and all
 // values are valid, so later stages need not check again. Callers must not modify it.
 //
-// Each block has one file with its struct, schema, computed defaults and checks. Load (load.go)
-// decodes by the schema (schema.go, decode.go), fills in defaults (complete) and validates
-// (validate.go). An attribute's type is a kind (kinds.go), and a grammar validates a string
-// (grammar.go, names.go, paths.go). problems.go lists the classes of errors and warnings.
+// Each inventory block has one Go file with its struct, schema, computed defaults and checks. The
+// other files are:
+//   - load.go: Load, which decodes, fills in defaults and validates.
+//   - schema.go, decode.go: the description of all blocks, and the decoder that follows it.
+//   - kinds.go: attribute types (the Go type kind).
+//   - grammar.go, names.go, paths.go: validators for strings (the Go type grammar).
+//   - validate.go: the list of checks that involve several attributes.
+//   - problems.go: the classes of errors and warnings.
 package inventory
 
 import (
@@ -56,8 +60,8 @@ type Inventory struct {
 	// Hosts lists the hosts in file order, with each host group expanded.
 	Hosts []Host
 
-	// Places maps a block's name ("etcd", or HostBlock for a host) to its position as FILE:LINE. It
-	// has only the blocks that the file contains.
+	// Places maps each block in the inventory file to its position, as FILE:LINE. The key is the
+	// block's name, such as "etcd", or the result of HostBlock for a host.
 	Places map[string]string
 }
 
@@ -111,9 +115,9 @@ func (inv *Inventory) Kubernetes() bool {
 	return false
 }
 
-// Without returns a copy of the inventory that omits the named hosts, also from the load balancer's
-// host list. It fails if that would remove the last host, control-plane node, etcd member or load
-// balancer. It also fails if only one host would remain for a VIP.
+// Without returns a copy of the inventory without the named hosts. It also removes them from the
+// load balancer's host list. It fails if that would remove the last host, control-plane node, etcd
+// member or load balancer. It also fails if only one load balancer would remain for a VIP.
 func (inv *Inventory) Without(names []string) (*Inventory, error) {
 	gone := func(h Host) bool { return slices.Contains(names, h.Name) }
 	rest := *inv
@@ -144,7 +148,8 @@ func (inv *Inventory) Without(names []string) (*Inventory, error) {
 // HostBlock returns a host's key in Inventory.Places.
 func HostBlock(name string) string { return fmt.Sprintf("host %q", name) }
 
-// places returns the positions of hosts and of all blocks that can't be repeated.
+// places returns the value of Inventory.Places: the position of each host, and of each top-level
+// block that may occur only once.
 func places(root *block, body *hclsyntax.Body, hosts []*hostDecl) map[string]string {
 	all := map[string]string{}
 	for _, b := range body.Blocks {

@@ -327,7 +327,7 @@ func TestSchemaExamples(t *testing.T) {
 			mustLoad(t, base(b.example))
 			for _, a := range b.attrs {
 				if a.refusal != nil || a.name == "token_file" || a.name == "abac_policy_file" {
-					continue // these blocks are valid only together with an allow_ attribute
+					continue // these attributes are valid only together with allow_static_tokens or allow_abac
 				}
 				label := ""
 				if b.label != nil {
@@ -421,7 +421,7 @@ func TestUnusableInventoryFiles(t *testing.T) {
 	}
 }
 
-// The output stays short for any input.
+// The printed diagnostics stay short, however large or broken the inventory is.
 func TestDiagnosticsAreBounded(t *testing.T) {
 	wide := []byte("\xff\xfe")
 	for _, r := range string(Starter()) {
@@ -434,7 +434,7 @@ func TestDiagnosticsAreBounded(t *testing.T) {
 	long := strings.Repeat("x", 10<<20)
 	for name, tc := range map[string]struct {
 		source, want string
-		most         int // bytes
+		most         int // maximum size of the output, in bytes
 	}{
 		"UTF-16, cut off":          {string(wide[:len(wide)-1]), "not UTF-8 text", 600},
 		"UTF-16 without a mark":    {string(wide[2:]), "not UTF-8 text", 600},
@@ -581,7 +581,7 @@ func TestDataDirectory(t *testing.T) {
 	}
 }
 
-// Count includes omitted diagnostics.
+// Count also counts the diagnostics that were omitted from a truncated list.
 func TestDiagnosticCount(t *testing.T) {
 	var text strings.Builder
 	text.WriteString("cluster \"c\" {\n version = \"1.36.3\"\n}\n")

@@ -16,12 +16,13 @@ import (
 	ctyjson "github.com/zclconf/go-cty/cty/json"
 )
 
-// kind is the type of an attribute. It defines the HCL value and its conversion to a Go value.
-// valueOf converts back.
+// kind is the type of an inventory attribute. It defines which HCL values are valid, and how they
+// are converted to Go values. The function valueOf converts a Go value back to HCL.
 type kind struct {
-	name string // as shown in the reference: "list of names"
+	name string // the type's name in the reference documentation: "list of names"
 	want cty.Type
-	// set stores v in dst. v must be known, must not be null, and must have the type k.want.
+	// set validates v and stores it in the field that dst points to. v must not be unknown or null,
+	// and must already have the cty type in kind.want.
 	set func(e env, v cty.Value, dst any) []*problem
 }
 
@@ -70,8 +71,8 @@ func valueOf(field any) cty.Value {
 	return value.Value
 }
 
-// written returns the kind of a value that is written as a string. The function read parses the
-// string.
+// written returns the attribute type for a value that the user writes as a string, such as a
+// duration. The given function parses the string.
 func written[T any](name string, read func(e env, s string) (T, *problem)) kind {
 	return kind{
 		name: name,
@@ -86,7 +87,7 @@ func written[T any](name string, read func(e env, s string) (T, *problem)) kind 
 	}
 }
 
-// text is the kind of a string that the grammar g accepts.
+// text returns the attribute type for a string that the validator g accepts.
 func text(name string, g grammar) kind {
 	return written(name, func(_ env, s string) (string, *problem) { return s, g(s) })
 }
@@ -157,7 +158,8 @@ func boolean() kind {
 
 const century = 100 * 366 * 24 * time.Hour
 
-// duration accepts durations of at least lo, which must be positive.
+// duration returns the attribute type for a duration with the given minimum, which must be
+// positive.
 func duration(lo time.Duration) kind { return durationWithin(lo, century) }
 
 func durationWithin(lo, most time.Duration) kind {
@@ -196,7 +198,7 @@ func prefix() kind {
 	return written("network", func(_ env, s string) (netip.Prefix, *problem) { return network(s) })
 }
 
-// prefixV6 is the kind of the IPv6 networks of a dual-stack cluster.
+// prefixV6 returns the attribute type for an IPv6 network in a dual-stack cluster.
 func prefixV6() kind {
 	return written("IPv6 network", func(_ env, s string) (netip.Prefix, *problem) {
 		p, f := network(s)
@@ -229,7 +231,8 @@ func addressV6() kind {
 	})
 }
 
-// single is the kind of a string that is stored as a list with one element.
+// single returns the attribute type for one string that is stored as a list with one element.
+// Shorthand attributes use it, such as key_file for key_files.
 func single(name string, read func(e env, s string) (string, *problem)) kind {
 	return written(name, func(e env, s string) ([]string, *problem) {
 		element, f := read(e, s)
@@ -237,13 +240,14 @@ func single(name string, read func(e env, s string) (string, *problem)) kind {
 	})
 }
 
-// list is the kind of a list of strings that the grammar g accepts. The list keeps the order of the
-// file, unless the argument sorted is true.
+// list returns the attribute type for a list of strings that the validator g accepts. If the last
+// argument is true, the list is sorted. Otherwise it keeps the order of the file.
 func list(name string, g grammar, sorted bool) kind {
 	return listOf(name, sorted, func(_ env, s string) (string, *problem) { return s, g(s) })
 }
 
-// listOf is the kind of a list of strings. The function read converts each element.
+// listOf returns the attribute type for a list of strings. The given function validates and
+// converts each element.
 func listOf(name string, sorted bool, read func(e env, s string) (string, *problem)) kind {
 	return kind{
 		name: "list of " + name,
@@ -258,8 +262,8 @@ func listOf(name string, sorted bool, read func(e env, s string) (string, *probl
 	}
 }
 
-// setList converts each element of v and stores the list in dst. Duplicates are errors unless the
-// argument repeats is true.
+// setList converts each element of v and stores the list in dst. A duplicate element is an error,
+// unless the boolean argument is true.
 func setList(v cty.Value, dst any, repeats bool, convert func(int, string) (string, *problem)) []*problem {
 	var problems []*problem
 	var items []string
@@ -282,8 +286,9 @@ func setList(v cty.Value, dst any, repeats bool, convert func(int, string) (stri
 	return problems
 }
 
-// mapOf is the kind of a map. The function read parses each value from a string. Null values are
-// dropped, or stored as the zero value if the argument nulls is true.
+// mapOf returns the attribute type for a map. The given function parses each value from a string.
+// If the boolean argument is true, a null value is stored as the zero value of T. Otherwise its key
+// is omitted.
 func mapOf[T any](name string, key grammar, nulls bool, read func(e env, s string) (T, *problem)) kind {
 	return kind{
 		name: name,

@@ -20,7 +20,7 @@ type Kubelet struct {
 	// Certificates is CertificatesRotated or CertificatesPlanned. The default is
 	// CertificatesRotated, unless an external signer holds the CA's key.
 	Certificates string
-	// ServingCertificates: CertificatesPlanned (default) | CertificatesRequested.
+	// ServingCertificates is CertificatesPlanned (the default) or CertificatesRequested.
 	ServingCertificates string
 	Args                map[string]string
 	Settings            map[string]any // merged over the generated KubeletConfiguration (JSON-like values)
@@ -53,8 +53,9 @@ func kubeletBlock() *block {
 	}
 }
 
-// completeKubelet turns on certificate rotation by default, unless the cluster lacks the CA key to
-// sign with.
+// completeKubelet sets the default of kubelet.certificates. By default, kubelets renew their own
+// certificates. If an external signer holds the CA's key, the cluster can't sign their requests, so
+// kinstall renews the certificates instead.
 func (d *decoder) completeKubelet(inv *Inventory) {
 	k := &inv.Kubelet
 	if d.isSet(&k.Certificates) {

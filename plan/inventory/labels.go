@@ -65,7 +65,8 @@ func (h *hostDecl) taints(d *decoder) []Taint {
 	return nil
 }
 
-// labelMap keeps null values, because null removes an inherited label.
+// labelMap returns the attribute type for node labels. It keeps null values, because null removes a
+// label that the host would inherit.
 func labelMap() kind {
 	return mapOf("map of labels", labelKey, true, func(_ env, s string) (*string, *problem) { return &s, labelValue(s) })
 }

@@ -16,7 +16,7 @@ type Listener struct {
 	Labels map[string]string
 }
 
-// Takes reports whether a host is one of the targets.
+// Takes reports whether the listener forwards connections to the host.
 func (l *Listener) Takes(h Host) bool {
 	if len(l.Roles) == 0 && len(l.Labels) == 0 {
 		return h.IsNode()
@@ -55,8 +55,8 @@ func listenBlock() *block {
 	}
 }
 
-// listeners checks that the ports are free on the load balancer's hosts, and that there are
-// targets.
+// listeners validates the listen blocks. Each listener's port must be free on the load balancer's
+// hosts, and each listener must have a target host.
 func (r *rules) listeners() {
 	lb := r.inv.LoadBalancer
 	if lb == nil || !r.good(&lb.Kind) {
@@ -83,7 +83,8 @@ func (r *rules) listeners() {
 // (/etc/nginx/sites-enabled/default), which kinstall does not change.
 const debianSite = 80
 
-// listenerPort reports a conflict on a listener's port.
+// listenerPort reports an error if a listener's port is already in use. The map holds the ports of
+// the listeners that were checked before, and the function adds this listener to it.
 func (r *rules) listenerPort(l *Listener, ports map[int]*Listener) {
 	lb, at := r.inv.LoadBalancer, r.subject(&l.Port, l)
 	if other := ports[l.Port]; other != nil {

@@ -11,8 +11,9 @@ import (
 
 // Options are the optional inputs of Load.
 type Options struct {
-	// Vars are values from the command line (-var NAME=VALUE): text for
-	// variables of a primitive type, HCL expressions for others.
+	// Vars holds the variable values from the command line (-var NAME=VALUE). A value is taken
+	// literally if the variable is a string, number or bool. Otherwise it is parsed as an HCL
+	// expression.
 	Vars map[string]string
 	// VarFiles are files of NAME = VALUE lines, or JSON files if they end in .json. Later files
 	// take precedence. Relative paths start at the working directory.
@@ -101,10 +102,10 @@ func (d *decoder) inventory(path string, body *hclsyntax.Body, opts Options) *In
 	return inv
 }
 
-// complete fills in all defaults except the endpoint, which needs validated hosts (see
-// rules.endpoint).
+// complete fills in all defaults except cluster.endpoint. That default depends on valid hosts, so
+// rules.endpoint sets it during validation.
 func (d *decoder) complete(root *block, inv *Inventory, hosts []*hostDecl) {
-	// Set the Kind fields first, because other defaults depend on them.
+	// Choose the runtime and the network first, because other defaults depend on them.
 	if d.good(&inv.Runtime.Kind) {
 		inv.Runtime.Kind = cmp.Or(inv.Runtime.Kind, RuntimeContainerd)
 	}

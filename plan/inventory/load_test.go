@@ -73,7 +73,8 @@ host "w" {
 `)
 }
 
-// ReadFile supports pipes, as from the shell's <(command), and limits reads from devices.
+// ReadFile can read a pipe, such as the shell creates for <(command). It stops at the size limit
+// when it reads an endless device.
 func TestReadFile(t *testing.T) {
 	if content, err := ReadFile("/dev/zero"); err != nil || len(content) != maxSource+1 {
 		t.Errorf("of a device %d bytes were read (%v)", len(content), err)

@@ -20,11 +20,11 @@ const (
 // BalancerKinds are all kinds of load balancers.
 func BalancerKinds() []string { return append(installedBalancers(), BalancerExternal) }
 
-// installedBalancers are the kinds that kinstall installs.
+// installedBalancers returns the types of load balancers that kinstall installs itself.
 func installedBalancers() []string { return append(sharedBalancers(), BalancerLocal) }
 
-// sharedBalancers returns the kinds of load balancers that run only on the hosts listed in the
-// block. All other hosts connect through those hosts.
+// sharedBalancers returns the types of load balancers that run only on the hosts in
+// load_balancer.hosts. The other hosts reach the API through these hosts.
 func sharedBalancers() []string { return []string{BalancerNginx, BalancerHAProxy} }
 
 // LocalAddress is the address on which each node's own load balancer listens (BalancerLocal).
@@ -33,8 +33,8 @@ const LocalAddress = "127.0.0.1"
 // LoadBalancer is the `load_balancer "KIND"` block.
 type LoadBalancer struct {
 	Kind  string   // one of BalancerKinds
-	Hosts []string // names of the hosts that run it; empty for the kinds local and external
-	Port  int      // default 8443; 7443 for the kind local; 0 for the kind external
+	Hosts []string // names of the hosts that run the load balancer; empty for BalancerLocal and BalancerExternal
+	Port  int      // default 8443; 7443 for BalancerLocal; 0 for BalancerExternal
 	// Weights maps the name of a control-plane node to its weight, from 1 to 256. The default is 1.
 	Weights map[string]int
 	Timeout time.Duration // idle timeout of connections; default 1h
@@ -43,8 +43,8 @@ type LoadBalancer struct {
 	VirtualAddress netip.Addr
 	// Listeners are the user's additional services, in file order.
 	Listeners []*Listener
-	// RouterID is VRRP's virtual router ID (1 to 255), which must be unique on the link. The
-	// default is the last byte of the VIP.
+	// RouterID is VRRP's virtual router ID (1 to 255), which must be unique in the hosts' local
+	// network. The default is the last byte of the VIP.
 	RouterID int
 }
 
@@ -101,12 +101,13 @@ func loadBalancerBlock() *block {
 	}
 }
 
-// localFrom is the number of control-plane nodes at which BalancerLocal becomes the default.
+// localFrom is the minimum number of control-plane nodes for which BalancerLocal is the default
+// load balancer.
 const localFrom = 3
 
 // completeBalancer fills in the load balancer's defaults. If the inventory has no load_balancer
-// block and at least localFrom control-plane nodes, the kind is BalancerLocal. Users still connect
-// to cluster.endpoint.
+// block and at least three control-plane nodes (localFrom), each node gets its own load balancer.
+// Users still connect to cluster.endpoint.
 func (d *decoder) completeBalancer(inv *Inventory, hosts []*hostDecl) {
 	lb := inv.LoadBalancer
 	if lb == nil {
@@ -160,8 +161,9 @@ func (r *rules) loadBalancer() {
 	}
 }
 
-// lookUp returns the host with the given name. If there is no such host, it reports an error at the
-// attribute element that contains the name.
+// lookUp returns the host with the given name. If there is no such host, it reports an error and
+// returns nil. The other arguments locate the name in the inventory for that error, as in
+// rules.subject.
 func (r *rules) lookUp(name string, ptr, target, element any) *hostDecl {
 	h := r.named(name)
 	if h != nil || r.hostsUnknown || slices.ContainsFunc(r.hosts, func(h *hostDecl) bool { return !r.good(&h.Name) }) {
@@ -226,11 +228,11 @@ func (r *rules) carriesBalancer(h *hostDecl) bool {
 	return lb != nil && (!r.good(&lb.Kind, &lb.Hosts, &h.Name) || slices.Contains(lb.Hosts, h.Name))
 }
 
-// silence is the kind of the idle timeout. The maximum is 24 days, because HAProxy stores the
-// timeout as a 31-bit number of milliseconds.
+// silence returns the attribute type for the load balancer's idle timeout. The maximum is 24 days,
+// because HAProxy stores the timeout as a 31-bit number of milliseconds.
 func silence() kind { return durationWithin(time.Minute, 24*24*time.Hour) }
 
-// weights is the kind of a map from host names to weights.
+// weights returns the attribute type for a map from host names to load balancer weights.
 func weights() kind {
 	const most = 256 // HAProxy's maximum
 	return mapOf("map of host names to numbers", hostName, false, func(_ env, s string) (int, *problem) {

@@ -51,7 +51,8 @@ func (d *decoder) locals(body *hclsyntax.Body, sc *scope) {
 	sc.ctx.Variables["local"] = cty.ObjectVal(l.values)
 }
 
-// localValues evaluates locals depth first.
+// localValues holds the state for evaluating the locals blocks. Each local value is evaluated after
+// the local values that it refers to.
 type localValues struct {
 	decoder *decoder
 	scope   *scope
@@ -62,8 +63,8 @@ type localValues struct {
 // maxLocalChain limits the length of a dependency chain of locals, and thus the recursion depth.
 const maxLocalChain = 1000
 
-// value evaluates the named local. The argument trail lists the locals whose evaluation is waiting
-// for this result.
+// value evaluates the named local value. The second argument lists the local values that are
+// waiting for this result, so that a cycle can be detected.
 func (l *localValues) value(name string, trail []string) {
 	if _, done := l.values[name]; done {
 		return
@@ -81,7 +82,7 @@ func (l *localValues) value(name string, trail []string) {
 		if t.RootName() != "local" {
 			continue
 		}
-		needed := l.scope.locals // a bare `local` depends on all locals
+		needed := l.scope.locals // `local` without an attribute name refers to all local values
 		if len(t) > 1 {
 			if step, ok := t[1].(hcl.TraverseAttr); ok {
 				needed = []string{step.Name}
@@ -95,7 +96,7 @@ func (l *localValues) value(name string, trail []string) {
 		}
 	}
 	if _, done := l.values[name]; done {
-		return // part of a cycle that was reported
+		return // this value is part of a cycle, and a nested call has already reported the error
 	}
 	inner := *l.scope
 	inner.ctx = l.scope.ctx.NewChild()

@@ -18,21 +18,23 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// Lock is the lock file, NAME.lock.hcl, which belongs in version control. It records decisions that
-// must stay stable when hosts are added or removed, and that the inventory alone does not
-// determine. The zero Lock means that there is no file.
+// Lock is the lock file, NAME.lock.hcl, which belongs in version control. It records choices that
+// kinstall made and that don't follow from the inventory alone, such as each host's pod subnet.
+// These choices must stay the same when hosts are added or removed. The zero Lock means that there
+// is no file.
 type Lock struct {
 	// Subnets and SubnetsV6 map a host name to its pod subnet.
 	Subnets   map[string]netip.Prefix
 	SubnetsV6 map[string]netip.Prefix
 	// Artifacts maps an artifact's location (HOST/PATH, as in a mirror) to its hex SHA-256.
 	Artifacts map[string]string
-	// Steps maps the name of each step that has a count to its hosts, sorted.
+	// Steps maps the name of each custom step that has a `count` attribute to the sorted names of
+	// the hosts that were chosen for it.
 	Steps map[string][]string
 }
 
-// lockHeader must not change. Hosts record the lock file's digest, so every checkout with the
-// previous header would count as outdated.
+// lockHeader is the comment at the top of a lock file. Never change it: hosts record the digest of
+// the whole file, so a new header would make every existing lock file look outdated.
 const lockHeader = `# Written by kinstall apply; commit it.
 #
 # What has been decided and shall stay so when hosts come and go: each node's
@@ -44,7 +46,8 @@ func LockPath(inventoryPath string) string {
 	return strings.TrimSuffix(inventoryPath, ".hcl") + ".lock.hcl"
 }
 
-// lockContent holds the lock file as strings, so that the schema's kinds can decode it.
+// lockContent holds the entries of a lock file as strings, so that the inventory's decoder and
+// attribute types can be reused to read them.
 type lockContent struct {
 	Subnets, SubnetsV6, Artifacts map[string]string
 	Steps                         map[string][]string
@@ -107,7 +110,7 @@ func (d *decoder) lockedSubnets(content *map[string]string) map[string]netip.Pre
 	}
 	names := slices.SortedFunc(maps.Keys(subnets), func(a, b string) int { return subnets[a].Compare(subnets[b]) })
 	for i, name := range names {
-		// Sorted subnets overlap if and only if two neighbours overlap.
+		// The subnets are sorted, so if any two overlap, then two adjacent ones also overlap.
 		if i > 0 && subnets[names[i-1]].Overlaps(subnets[name]) {
 			d.report(invalidLock.at(d.src[content].at(name), "The subnets of %q and %q overlap: %s and %s.", name, names[i-1], subnets[name], subnets[names[i-1]]))
 		}
@@ -115,7 +118,7 @@ func (d *decoder) lockedSubnets(content *map[string]string) map[string]netip.Pre
 	return subnets
 }
 
-// artifactLocation is HOST/PATH, as in a mirror.
+// artifactLocation validates the download location of an artifact, which has the form HOST/PATH.
 func artifactLocation(s string) *problem {
 	if !fs.ValidPath(s) || s == "." || strings.ContainsFunc(s, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }) {
 		return problemf(invalidText, "%s is not an artifact's location HOST/PATH.", quote(s))
@@ -156,8 +159,8 @@ func FormatLock(l Lock) []byte {
 	if len(l.SubnetsV6) > 0 {
 		entries("subnets_v6", texts(l.SubnetsV6))
 	}
-	// Omit local files. The user may change them, so each run computes their digests, and their
-	// paths mean nothing on other machines.
+	// Omit artifacts that are local files. Their paths are meaningless on other machines. Also, the
+	// user may change these files, so each run computes their digests again.
 	shared := make(map[string]string, len(l.Artifacts))
 	for location, sum := range l.Artifacts {
 		if !filepath.IsAbs(location) {
@@ -175,8 +178,8 @@ func FormatLock(l Lock) []byte {
 	return b.Bytes()
 }
 
-// quotedText returns an HCL string literal. It avoids hclwrite for simple strings, because hclwrite
-// allocates kilobytes for each.
+// quotedText returns s as an HCL string literal. It calls hclwrite only if s needs escaping,
+// because hclwrite allocates several kilobytes for each string.
 func quotedText(s string) string {
 	for i := range len(s) {
 		if c := s[i]; c < ' ' || c >= 0x7f || c == '"' || c == '\\' || c == '$' || c == '%' {

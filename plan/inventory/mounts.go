@@ -83,7 +83,8 @@ func mountBlock() *block {
 }
 
 // reservedPodPaths returns the paths in a component's pod that kinstall or the image provides. The
-// list hardly depends on other settings, so that turning on a feature invalidates no mount.
+// user's file and mount blocks must not overlap them. Most paths are reserved even while their
+// feature is off, so that turning on a feature does not make an existing mount invalid.
 func (r *rules) reservedPodPaths(c *Component, program string) []string {
 	paths := []string{
 		"/etc/kubernetes/pki", "/etc/kubernetes/apiserver", "/etc/kubernetes/encryption", "/etc/kubernetes/controller-manager.conf", "/etc/kubernetes/scheduler.conf",
@@ -106,8 +107,9 @@ func (r *rules) mounts() {
 	r.schedulerConfig()
 }
 
-// mountsOf rejects overlapping paths. The outer mount would hide files, and the runtime can't
-// create a mount point inside a read-only mount.
+// mountsOf rejects file and mount blocks of one component whose paths overlap each other or a
+// reserved path. With nested paths, one mount would hide files of the other. Also, the runtime
+// can't create a mount point inside a read-only mount.
 func (r *rules) mountsOf(c *Component, program string) {
 	reserved := r.reservedPodPaths(c, program)
 	var earlier []*string
@@ -151,8 +153,10 @@ func (c *Component) provides(podPath string) bool {
 	})
 }
 
-// schedulerConfig checks the scheduler's flag config. With that flag the scheduler ignores
-// --kubeconfig, so kinstall must add the kubeconfig to the file. A file on the host can't be used.
+// schedulerConfig checks that the scheduler's --config flag names the path of a `file` block. With
+// that flag, the scheduler ignores --kubeconfig, so kinstall must add the kubeconfig's path to the
+// configuration file. kinstall can do that for a file that it copies, but not for a file that is
+// mounted from the host.
 func (r *rules) schedulerConfig() {
 	s := &r.inv.Scheduler
 	file, set := s.Args[SchedulerConfigFlag]

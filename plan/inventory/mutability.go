@@ -31,8 +31,9 @@ const (
 
 // ChangeRule describes what happens when a setting of an installed cluster changes.
 type ChangeRule struct {
-	// Setting is the path of an attribute ("cluster.domain"), of a block's label in lower
-	// case ("runtime.kind"), or of a key in a map ("kubelet.settings.cgroupRoot").
+	// Setting is the dotted path of the setting. It names an attribute ("cluster.domain"), a
+	// block's label ("runtime.kind" for the block `runtime "KIND"`), or a key in a map
+	// ("kubelet.settings.cgroupRoot").
 	Setting    string
 	Mutability Mutability
 	// Impact is the harm that a disruptive change can do. An immutable setting has an Impact only
@@ -40,7 +41,8 @@ type ChangeRule struct {
 	Impact Impact
 	// Effect is a clause that says what the change does, or why it can't work.
 	Effect string
-	// Remedy says what to do instead of a refused change, or before a disruptive one.
+	// Remedy is advice for the user. For an immutable setting, it describes an alternative to the
+	// change. For a disruptive setting, it describes how to prepare for the change.
 	Remedy string
 }
 
@@ -222,8 +224,8 @@ func mutableSettings() []ChangeRule {
 	)
 }
 
-// changeRules returns a copy of the rule for each of the block's settings in names, a
-// space-separated list.
+// changeRules returns one copy of the given rule for each named setting of a block. The names are
+// separated by spaces.
 func changeRules(block, names string, rule ChangeRule) []ChangeRule {
 	var rules []ChangeRule
 	for _, name := range strings.Fields(names) {

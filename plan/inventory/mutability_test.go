@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// settingOf returns the name of an attribute or label in ChangeRules. path holds the names of the
-// enclosing blocks.
+// settingOf returns the ChangeRule.Setting for an attribute or label. The first argument lists the
+// names of the enclosing blocks.
 func settingOf(path []string, name string) string {
 	return strings.Replace(strings.Join(path, ".")+"."+strings.ToLower(name), "host.ssh.", "ssh.", 1)
 }
@@ -58,14 +58,15 @@ func TestEverySettingHasAChangeRule(t *testing.T) {
 
 const changesPage = "inventory-changes.md"
 
-// changeText returns the reference's text on whether a setting can change.
+// changeText returns the text for the column "can change" in the reference documentation of a
+// setting.
 func changeText(setting string) string {
 	link := func(text, section string) string { return fmt.Sprintf("[%s](%s#%s)", text, changesPage, section) }
 	rules := ChangeRules()
 	i := slices.IndexFunc(rules, func(r ChangeRule) bool { return r.Setting == setting })
 	switch {
 	case i < 0:
-		return "unknown" // TestEverySettingHasAChangeRule reports it
+		return "unknown" // TestEverySettingHasAChangeRule reports the missing rule
 	case rules[i].Mutability == Immutable:
 		return link("no", "immutable-settings")
 	case rules[i].Mutability == Disruptive:

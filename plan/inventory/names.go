@@ -147,7 +147,7 @@ func network(s string) (netip.Prefix, *problem) {
 	if m := p.Masked(); m != p {
 		return p, problemf(invalidCIDR, "%s is an address inside the network %q.", quote(s), m).advise("Write %q.", m)
 	}
-	if !p.Addr().IsGlobalUnicast() { // Kubernetes refuses them as endpoints and service addresses
+	if !p.Addr().IsGlobalUnicast() { // Kubernetes rejects such addresses for endpoints and Services
 		return p, problemf(invalidCIDR, "%s is an unspecified, loopback, link-local or multicast range, which pods and services can't use.", quote(s)).
 			advise("Choose a private network: one inside 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16 or fd00::/8.")
 	}

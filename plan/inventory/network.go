@@ -18,7 +18,8 @@ func NetworkKinds() []string {
 	return append(bridgedNetworks(), NetworkExternal)
 }
 
-// bridgedNetworks are the kinds that kinstall installs; see Network.Bridged.
+// bridgedNetworks returns the types of pod networks that kinstall installs itself; see
+// Network.Bridged.
 func bridgedNetworks() []string {
 	return []string{NetworkRoutes, NetworkFlannel, NetworkBird, NetworkOpenVSwitch}
 }
@@ -43,16 +44,19 @@ type Network struct {
 	Kind string
 	// MTU is the MTU of pod interfaces. 0 means the kernel's default, 1500.
 	MTU int
-	// Backend (FlannelVXLAN | FlannelHostGW), Store (StoreKubernetes | StoreEtcd) and Version
-	// (without v) configure flannel.
+	// These fields configure flannel. Backend is FlannelVXLAN or FlannelHostGW. Store is
+	// StoreKubernetes or StoreEtcd. Version has no leading "v".
 	Backend, Store, Version string
-	// Mode (BirdOSPF | BirdBGP) and ASN (for BGP) configure BIRD.
+	// These fields configure BIRD. Mode is BirdOSPF or BirdBGP. ASN is the autonomous system number
+	// for BGP.
 	Mode string
 	ASN  int
-	// Tunnel (TunnelVXLAN | TunnelGRE) and Datapath (DatapathKernel | DatapathUserspace) configure
-	// Open vSwitch. Interface is the host interface for the tunnels of the userspace datapath.
+	// These fields configure Open vSwitch. Tunnel is TunnelVXLAN or TunnelGRE. Datapath is
+	// DatapathKernel or DatapathUserspace. With DatapathUserspace, Interface names the host
+	// interface that carries the tunnels.
 	Tunnel, Datapath, Interface string
-	// Policies installs kube-router, at PoliciesVersion (without v), to enforce NetworkPolicies.
+	// Policies is true if kinstall installs kube-router to enforce NetworkPolicies. PoliciesVersion
+	// is the version of kube-router, without a leading "v".
 	Policies        bool
 	PoliciesVersion string
 }
@@ -152,7 +156,8 @@ func (d *decoder) completeNetwork(inv *Inventory) {
 	}
 }
 
-// network checks that the kind of network supports the pod network's address family and size.
+// network checks that the chosen network plugin supports the IP family of the pod network and the
+// size of the pod subnets.
 func (r *rules) network() {
 	n, c := &r.inv.Network, &r.inv.Cluster
 	if !r.good(&n.Kind) || !n.Bridged() {
@@ -190,6 +195,7 @@ func (r *rules) policies() {
 	}
 }
 
-// interfaceName accepts at most 15 characters (IFNAMSIZ), and only characters that need no quoting.
-// Colons and spaces have a special meaning in ip(8).
+// interfaceName validates the name of a network interface. The kernel allows at most 15 characters
+// (IFNAMSIZ). Only characters that need no quoting are accepted. Colons and spaces are excluded,
+// because they have a special meaning in ip(8).
 var interfaceName = matching(`^[A-Za-z0-9][A-Za-z0-9._-]{0,14}$`, invalidText, "is not the name of a network interface.", "Write it like \"eth1\"; `ip link` on the host lists them.")

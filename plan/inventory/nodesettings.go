@@ -16,8 +16,9 @@ type nodeSettings struct {
 	Runtime Runtime
 }
 
-// nodeBlocks returns the kubelet and runtime blocks of a pool or host. The argument field is the
-// path to the nodeSettings within the pool's or host's struct.
+// nodeBlocks returns the schemas of the kubelet and runtime blocks inside a pool or host block. The
+// first argument names the affected hosts in the documentation. The second is the path to the
+// nodeSettings in the decoded struct, such as "Own.".
 func nodeBlocks(whose, field string) []*block {
 	return []*block{
 		overridable(kubeletBlock(), "Kubelet settings for "+whose+".", field+"Kubelet"),
@@ -25,8 +26,8 @@ func nodeBlocks(whose, field string) []*block {
 	}
 }
 
-// completeNodes merges the kubelet and runtime settings of each host. The top-level blocks must be
-// complete.
+// completeNodes computes each host's kubelet and runtime settings from the top-level blocks, the
+// host's pool and its own block. The defaults of the top-level blocks must already be filled in.
 func (d *decoder) completeNodes(inv *Inventory, hosts []*hostDecl, pools []*poolDecl) {
 	for _, p := range pools {
 		p.kubelet, p.runtime = d.effective(&inv.Kubelet, &inv.Runtime, &p.nodeSettings)
@@ -60,8 +61,10 @@ func (d *decoder) effective(kubelet *Kubelet, runtime *Runtime, said *nodeSettin
 	return kubelet, runtime
 }
 
-// override merges the optional overriding block (said) into the inherited block (wide), attribute
-// by attribute. It keeps the source positions.
+// override merges two versions of a block, attribute by attribute. The third argument holds the
+// inherited settings, and the fourth holds the overrides of a pool or host. If the inventory has no
+// overriding block, the inherited settings are returned. Each merged field keeps its source
+// position, for error messages.
 func override[T any](d *decoder, b *block, wide, said *T) *T {
 	if _, written := d.headers[said]; !written {
 		return wide
@@ -90,7 +93,7 @@ func override[T any](d *decoder, b *block, wide, said *T) *T {
 	return &result
 }
 
-// Merged returns a deep merge of two maps. Values in narrow take precedence.
+// Merged returns a deep merge of two maps. Values in the second map take precedence.
 func Merged[V any](wide, narrow map[string]V) map[string]V {
 	merged := maps.Clone(wide)
 	if merged == nil {
@@ -107,8 +110,8 @@ func Merged[V any](wide, narrow map[string]V) map[string]V {
 	return merged
 }
 
-// difference is the inverse of Merged. It returns the map d for which Merged(wide, d) equals the
-// map narrow.
+// difference is the inverse of Merged. It returns the entries that must be merged into the first
+// map to produce the second map.
 func difference[V any](wide, narrow map[string]V) map[string]V {
 	rest := map[string]V{}
 	for key, value := range narrow {

@@ -7,11 +7,12 @@ import (
 	"sync"
 )
 
-// The tables in this file map the terms of other installers to hints. Package spelling handles
-// typos.
+// The tables in this file recognize terms from other installers, so that an error message can name
+// kinstall's equivalent. Misspelled words are handled separately, by package spelling.
 
-// otherValues lists values that other tools use. The field means is kinstall's equivalent value. A
-// row applies to every attribute that accepts that equivalent.
+// otherValues lists attribute values that other tools use. Each row has those values, kinstall's
+// equivalent value, and the hint to show. A row applies to every attribute that accepts the
+// equivalent value.
 var otherValues = []struct{ words, means, say string }{
 	{"controlplane controller kube-control-plane kube-master server", RoleMaster,
 		`Write "control-plane". Add the role "etcd" if the host is also an etcd member.`},
@@ -23,8 +24,9 @@ var otherValues = []struct{ words, means, say string }{
 	{"kube-vip keepalived metallb", BalancerHAProxy, `Write load_balancer "haproxy" with hosts and a vip. keepalived moves the virtual IP between those hosts.`},
 }
 
-// otherNames lists attribute and block names that other tools use. The first field of a row lists
-// the blocks where the row applies. There, "top" is the top level of the file.
+// otherNames lists attribute and block names that other tools use. Each row has the kinstall blocks
+// where it applies, the other tools' names, and the hint to show. The block "top" stands for the
+// top level of the file.
 var otherNames = []struct{ in, words, say string }{
 	{"host", "internal_address private_address private_ip internal_ip node_ip ip access_ip ansible_host ansible_ssh_host public_address public_ip external_ip ssh_address",
 		`Use address for the IP address that other hosts connect to. To use another address for SSH, add ssh { address = "…" } to the host block.`},
@@ -73,7 +75,8 @@ var otherFiles = []struct {
 	{regexp.MustCompile(`(?m)^\[[A-Za-z0-9_.-]+(:(children|vars))?\]\s*$`), "an INI file, such as an Ansible inventory"},
 }
 
-// otherFile describes a source that belongs to another tool, or returns "".
+// otherFile recognizes the content of another tool's file, and returns a description such as "a
+// kubeadm configuration". It returns "" for any other content.
 func otherFile(src []byte) string {
 	for _, f := range otherFiles {
 		if f.line.Match(src) {
@@ -111,7 +114,8 @@ func otherName(name string, b *block) string {
 // secretName matches attribute names whose source line is hidden in messages.
 var secretName = regexp.MustCompile(`(?i)pass|secret|token`)
 
-// isWord reports whether s is in words. It ignores case, hyphens and underscores.
+// isWord reports whether s is one of the space-separated words. It ignores case, hyphens and
+// underscores.
 func isWord(s, words string) bool {
 	s = plainWord(s)
 	return slices.ContainsFunc(strings.Fields(words), func(word string) bool { return strings.EqualFold(plainWord(word), s) })
@@ -119,10 +123,11 @@ func isWord(s, words string) bool {
 
 func plainWord(s string) string { return strings.ReplaceAll(strings.ReplaceAll(s, "-", ""), "_", "") }
 
-// wholeSchema is shared. Callers must not modify it.
+// wholeSchema returns the schema, which is built once and shared. Callers must not modify it.
 var wholeSchema = sync.OnceValue(schema)
 
-// elsewhere returns a hint if the name belongs in exactly one other block, and otherwise "".
+// elsewhere returns a hint for an attribute or block name that is not valid in b. The hint names
+// the block where it is valid. The result is "" unless exactly one such block is found.
 func elsewhere(name string, b *block) string {
 	at := placeIn(b, name)
 	if at == "" {
@@ -140,7 +145,7 @@ func placeIn(b *block, name string) string {
 	found := ""
 	for _, n := range b.blocks {
 		at := ""
-		if n.name != "pool" && n.name != "host" { // their nested blocks only repeat top-level blocks
+		if n.name != "pool" && n.name != "host" { // skip their nested blocks, which repeat top-level blocks and would make the match ambiguous
 			at = placeIn(n, name)
 		}
 		if _, ok := n.attr(name); ok {

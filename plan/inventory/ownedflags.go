@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// owned is a flag or setting that kinstall manages, with the reason and a hint. One row holds both
-// the flag and the equivalent setting, so that a user can't bypass the check by using the other
-// form.
+// owned describes a component option that kinstall manages and users must not set, with the reason
+// and a hint. An option can often be set both as a flag and in a configuration file. The struct
+// lists both forms, so that both are rejected.
 type owned struct {
 	flag    string   // without dashes; "" if there is no flag
 	setting []string // path in the configuration file; nil if there is no setting
@@ -15,8 +15,9 @@ type owned struct {
 	instead string
 }
 
-// ownedBy returns rows that share a reason. The last argument is a space-separated list of FLAG,
-// FLAG=SETTING or =SETTING. Slashes separate the keys of a setting's path.
+// ownedBy returns the table rows for several options that have the same reason and hint. The last
+// argument lists the options, separated by spaces, each as FLAG, FLAG=SETTING or =SETTING. SETTING
+// is a path in the configuration file, with slashes between the keys.
 func ownedBy(why, instead, names string) []owned {
 	var rows []owned
 	for _, name := range strings.Fields(names) {
@@ -45,8 +46,9 @@ const (
 	useNothing      = "Remove it."
 )
 
-// The tables list exact names, not prefixes: users can set any flag that is not listed. They are
-// functions because Go has no constant slices.
+// The functions below return the tables of options that kinstall manages. The tables list exact
+// names, not prefixes, and users can set any flag that is not listed. They are functions because Go
+// has no constant slices.
 
 // everyProgram returns the flags that users may not set for any component.
 func everyProgram() []owned {
@@ -81,7 +83,8 @@ func ownedAPIServerArgs() []owned {
 	)
 }
 
-// controllerArgs returns the managed flags that the controller manager and the scheduler share.
+// controllerArgs returns the flags that kinstall manages for both the controller manager and the
+// scheduler.
 func controllerArgs() []owned {
 	return slices.Concat(everyProgram(),
 		ownedBy(whyCertificates, useNothing, "authentication-kubeconfig authorization-kubeconfig cert-dir client-ca-file kubeconfig requestheader-client-ca-file tls-cert-file tls-private-key-file"),
@@ -108,7 +111,7 @@ func ownedSchedulerArgs() []owned {
 	return controllerArgs()
 }
 
-// ownedKubelet uses the names in
+// ownedKubelet returns the kubelet flags and settings that kinstall manages. Their names are from
 // https://kubernetes.io/docs/reference/command-line-tools-reference/kubelet/ and
 // https://kubernetes.io/docs/reference/config-api/kubelet-config.v1beta1/.
 func ownedKubelet() []owned {

@@ -10,8 +10,8 @@ import (
 
 // env holds the base directories of local paths.
 type env struct {
-	dir  string // of the inventory, absolute
-	home string // "" when unknown
+	dir  string // the absolute directory of the inventory file
+	home string // the user's home directory; "" if unknown
 }
 
 // resolvePath makes a local path absolute. "~" is the home directory, and relative paths start at
@@ -53,7 +53,7 @@ func singlePath() kind { return single("path", env.resolvePath) }
 
 func pathList() kind { return listOf("paths", false, env.resolvePath) }
 
-// pathMap is a map whose values are local paths.
+// pathMap returns the attribute type for a map whose values are local paths.
 func pathMap(name string, key grammar) kind { return mapOf(name, key, false, env.resolvePath) }
 
 func imageMap() kind { return pathMap("map of images", imageReference) }
@@ -73,8 +73,9 @@ func hostPath(s string) *problem {
 	return nil
 }
 
-// dataDirectory accepts a directory that is dedicated to one service, because kinstall sets the
-// directory's owner and mode. The argument is the service's default directory in /var/lib.
+// dataDirectory returns a validator for a service's data directory. The directory must be dedicated
+// to that service, because kinstall changes its owner and mode. The argument is the name of the
+// service's default directory below /var/lib, such as "etcd".
 func dataDirectory(own string) grammar {
 	return func(s string) *problem {
 		if f := hostPath(s); f != nil {

@@ -20,13 +20,14 @@ type PKI struct {
 	Encryption                                                    *Encryption // nil: private keys are unencrypted
 }
 
-// Encryption is the `encryption` block of the PKI. It encrypts the private keys in Dir with age.
-// Either Passphrase is set, or Recipients and IdentityFile are.
+// Encryption is the `encryption` block inside the `pki` block. It encrypts the private keys in
+// pki.dir with the tool age. Either Passphrase is true, or both Recipients and IdentityFile are
+// set.
 type Encryption struct {
 	Recipients   []string // age's public keys: "age1…"
 	IdentityFile string   // absolute path of the identity that decrypts the keys
 	Passphrase   bool     // prompt for a passphrase
-	Place        string   // of the block, as FILE:LINE
+	Place        string   // position of the block in the inventory, as FILE:LINE
 }
 
 func pkiBlock() *block {
@@ -139,11 +140,12 @@ func subjectText(s string) *problem {
 
 var country = matching(`^[A-Z]{2}$`, invalidText, "is not a country: expected two capital letters (ISO 3166).", "Write it like \"CN\".")
 
-// recipientForm matches Bech32 (BIP 173) with the prefixes of age's native recipients. The checksum
-// is verified later, when keys are encrypted.
+// recipientForm matches an age public key: the prefix "age1" or "age1pq1", followed by Bech32
+// characters (BIP 173). The key's checksum is verified later, when private keys are encrypted.
 var recipientForm = regexp.MustCompile(`^age1(pq1)?[02-9ac-hj-np-z]{40,}$`)
 
-// maxRecipient limits a recipient, in bytes. A post-quantum recipient has about 2000.
+// maxRecipient is the maximum length of an age public key, in bytes. A post-quantum key has about
+// 2000 bytes.
 const maxRecipient = 4000
 
 func ageRecipient(s string) *problem {

@@ -74,7 +74,7 @@ func (d *decoder) pools(body *hclsyntax.Body, sc scope) []*poolDecl {
 			d.src[&p.Name] = origin{rng: blk.LabelRanges[0]}
 			d.store(b.label.kind, cty.StringVal(blk.Labels[0]), &p.Name)
 		} else {
-			d.bad[&p.Name] = true // the check of the block's labels has reported the error
+			d.bad[&p.Name] = true // decoder.labels has already reported the wrong number of labels
 		}
 		d.body(b, blk.Body, blk.DefRange(), p, sc)
 	}
@@ -96,7 +96,7 @@ func (d *decoder) join(hosts []*hostDecl, pools []*poolDecl) {
 	}
 }
 
-// pools finds hosts whose pool does not exist, and pools without hosts.
+// pools reports each host whose pool does not exist, and each pool that has no hosts.
 func (r *rules) pools() {
 	pools := map[string]*poolDecl{}
 	misnamed := false
@@ -114,12 +114,12 @@ func (r *rules) pools() {
 			continue
 		}
 		strays = true
-		if r.good(&h.Pool) && !misnamed { // otherwise the host may refer to the pool with the invalid name
+		if r.good(&h.Pool) && !misnamed { // if some pool has an invalid name, the host may mean that pool, so don't report a second error
 			r.unknownPool(h, names)
 		}
 	}
 	for _, name := range names {
-		if p := pools[name]; !strays && p.hosts == 0 { // a host with an unknown pool name may be meant for this pool
+		if p := pools[name]; !strays && p.hosts == 0 { // don't warn if some host names an unknown pool, because it may mean this one
 			r.report(emptyPool.at(r.subject(&p.Name, p), "No host is in the pool %q.", name))
 		}
 	}

@@ -221,7 +221,8 @@ func TestSchemaExamplesOfPools(t *testing.T) {
 	}
 }
 
-// Pools and hosts can override exactly the attributes that are not clusterWide.
+// A pool's kubelet or runtime block rejects an attribute if and only if the schema marks it as
+// clusterWide.
 func TestClusterWideAttributesCannotBeOverridden(t *testing.T) {
 	for _, b := range []*block{kubeletBlock(), runtimeBlock()} {
 		n := poolBlock().nested(b.name)

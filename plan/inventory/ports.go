@@ -62,9 +62,9 @@ const (
 	usualNodePorts = "30000-32767"
 )
 
-// nodePorts warns if the NodePort range contains ports that nodes use. kube-proxy redirects a
-// NodePort on every node, even if a process listens on that port. For example, a Service with
-// NodePort 6443 makes the API unreachable.
+// nodePorts warns if the NodePort range contains ports that the nodes already use. kube-proxy
+// redirects traffic for a NodePort on every node, even if another process listens on that port. For
+// example, a Service with NodePort 6443 would make the API unreachable.
 func (r *rules) nodePorts() {
 	server, lb := &r.inv.APIServer, r.inv.LoadBalancer
 	if !r.good(&r.inv.Cluster.Version) || r.inv.Cluster.Version == "" {

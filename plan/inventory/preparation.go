@@ -11,10 +11,10 @@ import (
 
 // Preparation is the `preparation` block, which configures the hosts' operating system.
 type Preparation struct {
-	SetHostname  bool              // default false: a differing hostname is an error
+	SetHostname  bool              // if false (the default), a machine with a different hostname is an error
 	Swap         string            // "off" (default: turned off and kept off) | "keep"
-	MaxClockSkew time.Duration     // between any two hosts; default 2s
-	Sysctls      map[string]string // additions
+	MaxClockSkew time.Duration     // maximum clock difference between any two hosts; default 2s
+	Sysctls      map[string]string // the user's kernel settings, in addition to kinstall's own
 }
 
 func preparationBlock() *block {
@@ -52,9 +52,9 @@ func (inv *Inventory) ContainerSysctls() []Sysctl {
 		{"net.ipv4.ip_forward", "1"},
 	}
 	if inv.Network.Kind == NetworkOpenVSwitch {
-		// Packets leave through the bridge on which they arrived, so the kernel would send ICMP
-		// redirects that let pods bypass the firewall. To turn redirects off, send_redirects must
-		// be 0 both for "all" and for the bridge.
+		// With Open vSwitch, packets leave through the same bridge on which they arrived. The
+		// kernel would answer with ICMP redirects, which let pods bypass the firewall. To turn
+		// redirects off, send_redirects must be 0 both for "all" and for the bridge.
 		needed = append(needed, Sysctl{"net.ipv4.conf.all.send_redirects", "0"})
 	}
 	return needed
@@ -89,7 +89,7 @@ func (r *rules) sysctlsOf(values *map[string]string, block any) {
 	if !r.good(values, &r.inv.Network.Kind, &r.inv.Cluster.PodCIDRv6) || !slices.ContainsFunc(r.hosts, (*hostDecl).RunsContainers) {
 		return
 	}
-	needed := append(r.inv.ContainerSysctls(), Sysctl{"net.ipv4.conf.all.forwarding", "1"}) // ip_forward by another name
+	needed := append(r.inv.ContainerSysctls(), Sysctl{"net.ipv4.conf.all.forwarding", "1"}) // an alias of net.ipv4.ip_forward
 	if r.inv.DualStack() && r.inv.Network.Bridged() {
 		needed = append(needed, Sysctl{"net.ipv6.conf.all.forwarding", "1"})
 	}
@@ -110,8 +110,9 @@ func (r *rules) sysctlsOf(values *map[string]string, block any) {
 	}
 }
 
-// kubeletSysctls returns the KubeletSysctls of the first node that has any. One node is enough,
-// because preparation.sysctls applies to all hosts.
+// kubeletSysctls returns the kernel settings that kubelets require, taken from the first node whose
+// kubelet requires any. preparation.sysctls applies to all hosts, so a conflict with one node is
+// enough to reject a value.
 func (r *rules) kubeletSysctls() []Sysctl {
 	if !r.good(&r.inv.Cluster.Hardening) || len(r.with(RoleMaster)) == 0 {
 		return nil
@@ -136,7 +137,8 @@ func sysctlName(s string) *problem {
 	return nil
 }
 
-// sysctlValueForm matches values that read back from the kernel unchanged.
+// sysctlValueForm matches one line of printable ASCII without leading or trailing spaces. The
+// kernel returns such a value exactly as it was written.
 var sysctlValueForm = regexp.MustCompile(`^[!-~]([ -~\t]*[!-~])?$`)
 
 func sysctlValue(s string) *problem {

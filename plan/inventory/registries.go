@@ -9,8 +9,8 @@ import (
 // Proxy is the `proxy` block of the runtime: the HTTP proxy for registries.
 type Proxy struct {
 	HTTP, HTTPS string // URLs, "" for none
-	// NoProxy lists names, domains, addresses and networks that bypass the proxy, in addition to
-	// the cluster's own.
+	// NoProxy lists names, domains, addresses and networks that bypass the proxy. The cluster's own
+	// networks, domain and endpoint always bypass it.
 	NoProxy []string
 }
 
@@ -46,8 +46,9 @@ func (r Runtime) Registry(name string) *Registry {
 	return nil
 }
 
-// registriesOver merges the overriding registries (said) into the inherited ones (wide). A registry
-// with the same name is replaced in place, and new registries are appended.
+// registriesOver merges two lists of registries. The first list is inherited, and the second holds
+// the overrides of a pool or host. An override replaces the inherited registry of the same name, at
+// the same position. Other overrides are appended.
 func registriesOver(wide, said []*Registry) []*Registry {
 	all := slices.Clone(wide)
 	for _, registry := range said {
@@ -105,8 +106,8 @@ func registryBlock() *block {
 	}
 }
 
-// proxy requires a URL in a proxy block. The exception is an empty block in a pool or host, which
-// turns off the inherited proxy.
+// proxy reports a proxy block that sets no URL. An empty proxy block is allowed in a pool or host,
+// where it turns off the inherited proxy.
 func (r *rules) proxy(said *Runtime) {
 	p := said.Proxy
 	if p == nil || !r.good(&p.HTTP, &p.HTTPS) || p.orNone() != nil || said != &r.inv.Runtime && !r.isSet(&p.NoProxy) {

@@ -6,7 +6,8 @@ import (
 )
 
 // Remote is a manifest or chart to download: "https://HOST/PATH@sha256:HEX" or
-// "oci://REGISTRY/REPOSITORY:TAG@sha256:HEX". The tag is informational.
+// "oci://REGISTRY/REPOSITORY:TAG@sha256:HEX". The digest selects the content, so the tag is
+// ignored.
 type Remote struct {
 	OCI      bool
 	Location string // HOST/PATH, or REGISTRY/REPOSITORY
@@ -32,7 +33,8 @@ func (e env) manifestSource(s string) (string, *problem) {
 	return e.chartSource(s)
 }
 
-// chartSource is a path or a Remote.
+// chartSource validates the source of a Helm chart, which is a local path or a URL (see Remote). It
+// makes a local path absolute.
 func (e env) chartSource(s string) (string, *problem) {
 	r, is := ParseRemote(s)
 	host, file, _ := strings.Cut(r.Location, "/")

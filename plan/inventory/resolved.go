@@ -10,10 +10,12 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// Resolved returns an inventory in canonical form: without variables, locals, groups or pools, with
-// all defaults and absolute paths. A host's ssh, kubelet and runtime blocks contain only its
-// overrides. Loading the result from the same path gives an equal Inventory. The output is stable,
-// and like the Inventory it holds no secrets.
+// Resolved returns the inventory as HCL in canonical form. That form has no variables, locals, host
+// groups or pools. It lists all defaults, and all paths are absolute. A host's ssh, kubelet and
+// runtime blocks contain only the values that differ from the top-level blocks.
+//
+// Loading the result from the same path gives an equal Inventory. The output is deterministic, and
+// holds no secrets.
 func Resolved(inv *Inventory) []byte {
 	file := hclwrite.NewEmptyFile()
 	root := schema()
@@ -59,7 +61,7 @@ func writeBlock(outer *hclwrite.Body, b *block, target any) *hclwrite.Body {
 		}
 		v := valueOf(a.at(target))
 		if a.fallback == "" && a.computed == "" && v == cty.False {
-			continue // it has no default, and was not set
+			continue // omit false for an attribute without a default, because false means unset
 		}
 		if v != cty.NilVal && !isEmpty(v) {
 			body.SetAttributeRaw(a.name, valueTokens(v))
@@ -67,7 +69,7 @@ func writeBlock(outer *hclwrite.Body, b *block, target any) *hclwrite.Body {
 	}
 	for _, n := range b.blocks {
 		if n.name == "ssh" || n.overrides != nil {
-			continue // writeHost writes only the overrides
+			continue // writeHost writes these blocks, with only the values that differ from the top level
 		}
 		for _, inner := range n.written(target) {
 			if len(body.Attributes())+len(body.Blocks()) > 0 {
@@ -104,7 +106,8 @@ func writeHost(outer *hclwrite.Body, host Host, inv *Inventory) {
 	}
 }
 
-// writeBastion writes a host's own bastion, or an empty address if it has none.
+// writeBastion writes the bastion block of a host whose bastion differs from the top-level one. If
+// the host has no bastion, it writes address = "", which turns off the inherited bastion.
 func writeBastion(body *hclwrite.Body, ssh SSH) {
 	if len(body.Attributes()) > 0 {
 		body.AppendNewline()
@@ -119,7 +122,7 @@ func writeBastion(body *hclwrite.Body, ssh SSH) {
 	}
 }
 
-// sameBastion compares two bastions, ignoring Defaulted.
+// sameBastion reports whether two bastions have the same settings. It ignores the field Defaulted.
 func sameBastion(a, b *Bastion) bool {
 	if a == nil || b == nil {
 		return a == b
@@ -173,8 +176,8 @@ func writeSources(body *hclwrite.Body, mine, common *Runtime) {
 	}
 }
 
-// valueTokens writes a value; keys of objects are quoted unless they are plain
-// identifiers, and empty collections stay on one line.
+// valueTokens formats a value as HCL. It quotes object keys unless they are plain identifiers, and
+// writes an empty collection on one line.
 func valueTokens(v cty.Value) hclwrite.Tokens {
 	t := v.Type()
 	switch {

@@ -9,8 +9,9 @@ import (
 // roleControlPlane is the recommended spelling of RoleMaster. It occurs only in inventory files.
 const roleControlPlane = "control-plane"
 
-// roleList is the kind of every attribute that lists roles. It stores "control-plane" as
-// RoleMaster, so that both spellings give the same plan, fingerprints and files on hosts.
+// roleList returns the attribute type for a list of roles. It stores the role "control-plane" as
+// RoleMaster, so that both spellings give the same plan, the same fingerprints and the same files
+// on hosts.
 func roleList() kind {
 	k := list("roles", oneOf(RoleEtcd, roleControlPlane, RoleMaster, RoleWorker, RoleContainer), false)
 	store := k.set

@@ -8,8 +8,8 @@ import (
 
 // Rollout is the `rollout` block, which configures rolling updates.
 type Rollout struct {
-	// Workers is the number of workers that are updated at a time, after the first worker has
-	// passed its health check. Default: 10%.
+	// Workers is how many workers are updated at a time. The first worker is always updated alone,
+	// and must pass its health check before the others start. The default is 10%.
 	Workers Batch
 	// Drain is whether a node is drained before a minor upgrade of its kubelet. Default: true.
 	Drain bool
@@ -19,7 +19,7 @@ type Rollout struct {
 
 // Batch is a number or a percentage of hosts.
 type Batch struct {
-	Hosts   int // if 0, Percent applies
+	Hosts   int // a fixed number of hosts; if it is 0, the field Percent applies
 	Percent int // 1 to 100
 }
 
@@ -31,7 +31,7 @@ func (b Batch) Of(n int) int {
 	return max(1, n*b.Percent/100)
 }
 
-// String is the batch as it is written: "3" or "10%".
+// String formats the batch size as it is written in an inventory: "3" or "10%".
 func (b Batch) String() string {
 	if b.Hosts > 0 {
 		return strconv.Itoa(b.Hosts)
@@ -60,7 +60,7 @@ func rolloutBlock() *block {
 	}
 }
 
-// batch is the kind of a Batch.
+// batch returns the attribute type for a number or a percentage of hosts, such as "3" or "10%".
 func batch() kind {
 	return written("batch", func(_ env, s string) (Batch, *problem) {
 		digits, percent := strings.CutSuffix(s, "%")

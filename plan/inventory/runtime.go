@@ -28,9 +28,10 @@ type Runtime struct {
 	Kind         string // RuntimeContainerd | RuntimeDocker
 	Version      string // the version of containerd or Docker, without v; "" installs Docker from Package
 	RuncVersion  string
-	CNIVersion   string // of the CNI plugins
+	CNIVersion   string // version of the CNI plugins
 	SandboxImage string // default registry.k8s.io/pause:3.10.1
-	// CgroupDriver of runtime and kubelet: CgroupSystemd (default) | CgroupFS.
+	// CgroupDriver is the cgroup driver of both the runtime and the kubelet: CgroupSystemd (the
+	// default) or CgroupFS.
 	CgroupDriver string
 	// Settings are merged over the generated config.toml or daemon.json.
 	Settings   map[string]any
@@ -158,8 +159,8 @@ func (r *rules) runtime() {
 	}
 }
 
-// runtimesSaid returns the unmerged runtime blocks: the top-level block, then those of pools and
-// hosts.
+// runtimesSaid returns every runtime block as the user wrote it, before merging. The top-level
+// block comes first, followed by the blocks of pools and hosts.
 func (r *rules) runtimesSaid() []*Runtime {
 	all := []*Runtime{&r.inv.Runtime}
 	said := func(rt *Runtime) {
@@ -187,8 +188,9 @@ func (r *rules) runtimeSettings(rt *Runtime) {
 	r.separateDirectories(rt)
 }
 
-// checkRuntime rejects the settings that kinstall manages and an invalid data directory. Other
-// fields are not checked, because no Go types are available for them.
+// checkRuntime validates runtime.settings for the given runtime. It rejects the settings that
+// kinstall manages, and an invalid data directory. It can't check other settings, because no Go
+// types are available that describe the runtimes' configuration files.
 func checkRuntime(kind string, m map[string]any) []*problem {
 	table, directory := ownedContainerdSettings(), "root"
 	if kind == RuntimeDocker {
@@ -223,7 +225,8 @@ func (r *rules) separateDirectories(rt *Runtime) {
 	}
 }
 
-// foreignToRuntime reports attributes in pools and hosts that belong to another kind of runtime.
+// foreignToRuntime checks the runtime block of a pool or host. It reports attributes that the
+// cluster's runtime does not have, such as a Docker attribute in a containerd cluster.
 func (r *rules) foreignToRuntime(said *Runtime) {
 	b, kind := runtimeBlock(), r.inv.Runtime.Kind
 	for _, a := range b.attrs {
@@ -264,7 +267,7 @@ func (r *rules) oneCgroupDriver() {
 	}
 }
 
-// dockerVersion accepts Docker Engine 20.10, the first version with cgroups v2, and newer.
+// dockerVersion accepts Docker Engine 20.10 and newer. Older versions don't support cgroups v2.
 func dockerVersion(s string) *problem {
 	if f := versionText(s); f != nil {
 		return f
@@ -279,8 +282,8 @@ func dockerVersion(s string) *problem {
 // versions need API 1.42 (https://github.com/Mirantis/cri-dockerd/pull/346).
 const lastForDocker20 = "0.3.11"
 
-// DockerNeeded is the oldest Docker Engine that the runtime's cri-dockerd can
-// talk to.
+// DockerNeeded returns the oldest Docker Engine version that works with the configured version of
+// cri-dockerd.
 func (r Runtime) DockerNeeded() string {
 	if CompareVersions(r.CRIDockerdVersion, lastForDocker20) > 0 {
 		return "23.0.0"

@@ -9,12 +9,13 @@ import (
 	"strings"
 )
 
-// The schema is one tree of plain data. It drives decoding (decode.go), the canonical form
-// (resolved.go) and the reference documentation (reference_test.go), so these always agree.
+// The schema is one tree of plain data that describes all blocks and attributes. The decoder
+// (decode.go), the canonical form (resolved.go) and the reference documentation (reference_test.go)
+// are all derived from it, so they always agree.
 
-// schema returns the root of the tree, with the blocks in the order of the canonical form. Blocks
-// are decoded into *Inventory, except that `host` blocks are decoded into *hostDecl. `variable` and
-// `locals` blocks are decoded first (variables.go, locals.go).
+// schema returns the description of all top-level blocks, in the order in which Resolved writes
+// them. Most blocks are decoded into an Inventory, but each `host` block is decoded into a
+// hostDecl. `variable` and `locals` blocks are decoded before all others (variables.go, locals.go).
 func schema() *block {
 	return &block{
 		place: "at the top of an inventory",
@@ -54,29 +55,30 @@ func schema() *block {
 
 type block struct {
 	name string
-	// place, if set, is used in messages instead of the block's name. Only the top level of a file
-	// has it.
+	// place is set only for the top level of a file, which has no block name. Messages use it to
+	// say where a problem is, for example "in a lock file".
 	place string
 	label *label // nil: the block has no label
 	doc   string
-	// example is a whole block, as the reference shows it.
+	// example is a complete example of the block, for the reference documentation.
 	example  string
 	required bool
-	// The field many is true if several blocks of this type are allowed. The field unique is true
-	// if their labels must differ.
+	// If block.many is true, the inventory may have several blocks of this type. If block.unique is
+	// also true, their labels must differ.
 	many, unique bool
-	// apart is true if the block has its own decoder, so that nestedBlocks skips its body.
+	// apart is true if a separate function decodes the block. decoder.nestedBlocks then skips the
+	// block's body.
 	apart bool
-	// overrides is set for a block inside a pool or host. It points to the top-level block whose
-	// settings are overridden.
+	// overrides is set for the kubelet and runtime blocks inside a pool or host. It points to the
+	// schema of the top-level block whose settings they override.
 	overrides *block
 	// attrs are the block's attributes, in their conventional order.
 	attrs []attr
-	// blocks nested in this one.
+	// blocks describes the blocks that may be nested in this block.
 	blocks []*block
-	// field is the name of the struct field that stores this block, if it differs from the block's
-	// name; see fieldOf. That struct field is a struct, a pointer for an optional block, or a slice
-	// of pointers.
+	// field names the Go struct field that stores this block. If it is "", fieldOf derives the name
+	// from the block's name. The Go field is a struct, a pointer for an optional block, or a slice
+	// of pointers for a repeatable block.
 	field string
 }
 
@@ -85,37 +87,43 @@ type label struct {
 	name  string
 	doc   string
 	kind  kind
-	field string // see fieldOf
+	field string // the Go struct field that stores the label; if "", fieldOf derives it from the name
 }
 
 type attr struct {
 	name string
 	kind kind
-	// field is the name of the struct field that stores the attribute, if it differs from the
-	// attribute's name; see fieldOf.
+	// field names the Go struct field that stores the attribute. If it is "", fieldOf derives the
+	// name from the attribute's name.
 	field string
-	// fallback is the default as HCL, or "" if there is no fixed default. The field computed then
-	// describes how the default is derived.
+	// fallback is the attribute's fixed default as HCL text, or "" if it has none. If the default
+	// depends on other settings, attr.computed describes it for the documentation.
 	fallback string
 	computed string
 	required bool
-	// kubernetes is true if a required attribute is optional in inventories without Kubernetes.
+	// kubernetes is true if the attribute is required only in inventories that have a Kubernetes
+	// cluster.
 	kubernetes bool
-	// alias marks a second spelling of a field, which the canonical form does not use.
+	// alias is true if the attribute is a shorthand that sets the same Go field as another
+	// attribute, such as key_file for key_files. Resolved does not write aliases.
 	alias bool
-	// meta marks attributes that only control the expansion of host groups.
+	// meta is true for the attributes that control how a host block is expanded into hosts: count,
+	// for_each and name.
 	meta bool
-	// labels, if set, limits the attribute to blocks with one of these labels.
+	// labels, if set, allows the attribute only in blocks that have one of these labels. For
+	// example, `backend` is allowed only in `network "flannel"`.
 	labels []string
-	// refusal, if set, is the error for using the attribute in this block.
+	// refusal, if set, forbids the attribute in this block. It is the error to report when the
+	// attribute is used.
 	refusal *problem
 	// clusterWide settings are the same on all hosts: pools and hosts can't override them.
 	clusterWide bool
 	doc         string
-	example     string // if "", the fallback is the example; see shown
+	example     string // an example value as HCL text; if "", attr.fallback is shown instead
 }
 
-// shown returns the example value for the reference and for messages.
+// shown returns the attribute's example value for documentation and error messages. If there is no
+// example, it returns the default.
 func (a attr) shown() string { return cmp.Or(a.example, a.fallback) }
 
 // at returns a pointer to the attribute's field in target. The pointer is also the attribute's key
@@ -138,7 +146,8 @@ func fieldOf(target any, name, path string) reflect.Value {
 	return v.FieldByNameFunc(func(field string) bool { return token.IsExported(field) && strings.EqualFold(field, name) })
 }
 
-// written returns the structs of all blocks of this type inside outer.
+// written returns pointers to the decoded structs of all blocks of type b. The argument is the
+// decoded struct of the enclosing block.
 func (b *block) written(outer any) []any {
 	field := fieldOf(outer, b.name, b.field)
 	switch field.Kind() {
@@ -157,7 +166,8 @@ func (b *block) written(outer any) []any {
 	return all
 }
 
-// add returns the struct for a new block of this type inside outer.
+// add returns a pointer to the struct that a new block of type b is decoded into, and allocates
+// that struct if necessary. The argument is the decoded struct of the enclosing block.
 func (b *block) add(outer any) any {
 	field := fieldOf(outer, b.name, b.field)
 	switch field.Kind() {
@@ -172,21 +182,23 @@ func (b *block) add(outer any) any {
 	return added.Interface()
 }
 
-// labelOf points to the field that has the block's label.
+// labelOf returns a pointer to the field of the decoded struct that stores the block's label.
 func (b *block) labelOf(target any) *string {
 	return fieldOf(target, b.label.name, b.label.field).Addr().Interface().(*string)
 }
 
-// has reports whether the attribute is valid in a block that has the label stored in target.
+// has reports whether the attribute is allowed in a decoded block. That can depend on the block's
+// label: for example, `backend` is allowed only in `network "flannel"`.
 func (b *block) has(a attr, target any) bool {
 	if len(a.labels) == 0 || b.label == nil {
-		return true // foreignToRuntime checks the blocks of pools and hosts, which have no label
+		return true // a runtime block in a pool or host has no label; rules.foreignToRuntime checks it later
 	}
 	return slices.Contains(a.labels, *b.labelOf(target))
 }
 
-// overridable returns the schema that a top-level block has inside a pool or host. There, the block
-// has no label and no defaults.
+// overridable takes the schema of a top-level block, and returns the schema of the same block
+// inside a pool or host. That variant has no label and no defaults, and forbids cluster-wide
+// attributes.
 func overridable(b *block, doc, field string) *block {
 	n := &block{name: b.name, overrides: b, doc: doc, field: field, blocks: b.blocks}
 	for _, a := range b.attrs {
@@ -208,8 +220,9 @@ func (b *block) attr(name string) (attr, bool) {
 	return attr{}, false
 }
 
-// attrOf returns the named attribute that is valid for the label stored in target. Blocks with
-// different labels can have different attributes of the same name.
+// attrOf returns the schema of the named attribute in a decoded block. One name can have several
+// schemas, such as `version` in `runtime "docker"` and in `runtime "containerd"`. The function
+// prefers the schema for the block's label.
 func (b *block) attrOf(name string, target any) (attr, bool) {
 	for _, a := range b.attrs {
 		if a.name == name && b.has(a, target) {

@@ -16,10 +16,11 @@ type scope struct {
 	ctx    *hcl.EvalContext
 	vars   []string // declared variables, sorted
 	locals []string // declared locals, sorted
-	group  string   // "count", "each" or ""
+	group  string   // in a host group, the name of its iteration variable: "count" or "each"; otherwise ""
 }
 
-// instance is the scope of one host of a group.
+// instance returns the scope for one host of a host group. It adds the variable "count" or "each"
+// with the given value.
 func (sc scope) instance(group string, value cty.Value) scope {
 	inner := sc
 	inner.group = group
@@ -47,15 +48,17 @@ func (d *decoder) eval(expr hclsyntax.Expression, sc scope) (v cty.Value, ok boo
 	return v, true
 }
 
-// Limits on a value. Its size is the bytes of its strings plus 64 per element.
+// Limits on the result of an expression. The size of a value is the total length of its strings,
+// plus 64 bytes for each element.
 const (
 	maxValue    = 16 << 20
-	maxElements = 16384 // converting a list compares the types of all its elements
+	maxElements = 16384 // long lists are slow to convert, because the types of all their elements are compared
 	maxNesting  = 200
 )
 
-// tooLarge reports an oversized value before other expressions use it. Otherwise a few locals that
-// each double the previous one would exhaust memory.
+// tooLarge returns an error if a value exceeds the size limits. The check runs before other
+// expressions can use the value. Otherwise, a short chain of local values that each double the
+// previous one could exhaust memory.
 func tooLarge(v cty.Value, at hcl.Range) *problem {
 	if left := maxValue; fits(v, &left, 0) {
 		return nil
@@ -63,9 +66,10 @@ func tooLarge(v cty.Value, at hcl.Range) *problem {
 	return tooMuch.at(&at, "The result has more than %d MiB, more than %d elements in a list, or more than %d levels of nesting.", maxValue>>20, maxElements, maxNesting)
 }
 
-// fits subtracts a value's size from *left, and stops as soon as *left is negative. Visiting the
-// whole value could take too long, because a value with shared elements can be much larger than the
-// memory it uses.
+// fits reports whether a value is within the size limits. It subtracts the value's size from the
+// remaining budget in *left, and stops as soon as the budget is negative. Stopping early matters: a
+// value can contain the same element many times, so visiting all of it could take very long even if
+// it uses little memory.
 func fits(v cty.Value, left *int, depth int) bool {
 	*left -= 64
 	if *left < 0 || depth > maxNesting {
@@ -80,7 +84,7 @@ func fits(v cty.Value, left *int, depth int) bool {
 		*left -= len(v.AsString())
 	case t == cty.Number:
 		exponent := v.AsBigFloat().MantExp(nil)
-		*left -= max(exponent, -exponent) / 3 // its digits
+		*left -= max(exponent, -exponent) / 3 // approximate number of decimal digits
 	case v.CanIterateElements():
 		if v.LengthInt() > maxElements {
 			return false
@@ -98,7 +102,8 @@ func fits(v cty.Value, left *int, depth int) bool {
 	return *left >= 0
 }
 
-// references reports every reference to something that does not exist.
+// references reports an error for each unknown variable, local value or function in the expression.
+// It returns true if there is none.
 func (d *decoder) references(expr hclsyntax.Expression, sc scope) bool {
 	ok := true
 	for _, t := range expr.Variables() {

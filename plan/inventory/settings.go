@@ -13,8 +13,9 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// settings is the kind of a component's configuration, as JSON-like values. The function check
-// validates the configuration, which consists of maps, slices, strings, bools, int64 and float64.
+// settings returns the attribute type for a component's free-form configuration. The value is
+// converted to JSON-like Go values: maps, slices, strings, bools, int64 and float64. The given
+// function then validates it.
 func settings(name string, check func(map[string]any) []*problem) kind {
 	return kind{
 		name: name,
@@ -40,8 +41,8 @@ func settings(name string, check func(map[string]any) []*problem) kind {
 	}
 }
 
-// plainValue turns a wholly known value into JSON-like Go values. Null
-// attributes are dropped: in HCL, null means "not set".
+// plainValue converts an HCL value, which must contain no unknown parts, to JSON-like Go values. It
+// drops null attributes, because null means "not set" in HCL.
 func plainValue(v cty.Value) (any, *problem) {
 	t := v.Type()
 	switch {
@@ -96,17 +97,18 @@ func plainValue(v cty.Value) (any, *problem) {
 	return nil, problemf(wrongType, "A value of type %s can't be written into a configuration file.", typeName(t))
 }
 
-// anySettings accepts everything. Runtime settings are checked later, when the runtime's kind is
-// known.
+// anySettings is a validator that accepts any settings. The runtime block uses it because the valid
+// settings depend on the chosen runtime; checkRuntime validates them later.
 func anySettings(map[string]any) []*problem { return nil }
 
 func checkSettings(m map[string]any, t reflect.Type, owned []owned) []*problem {
-	problems := slices.DeleteFunc(ownedProblems(m, owned), func(f *problem) bool { return f.Summary == invalidSetting.summary }) // checkType reports these too
+	problems := slices.DeleteFunc(ownedProblems(m, owned), func(f *problem) bool { return f.Summary == invalidSetting.summary }) // drop type errors here, because checkType reports them too
 	return append(problems, checkType(m, t, nil)...)
 }
 
-// ownedProblems reports the settings in m that kinstall manages. It also reports a non-object value
-// at the parent key of such a setting, because that value would replace the whole subtree.
+// ownedProblems reports the settings in m that kinstall manages. It also reports a parent key of
+// such a setting if its value is not an object. That value would replace everything below the key,
+// including kinstall's setting.
 func ownedProblems(m map[string]any, table []owned) []*problem {
 	var problems []*problem
 	replaced := make(map[string]bool)
@@ -156,8 +158,9 @@ func settingName(path []string) string {
 	return strings.Join(words, ".")
 }
 
-// checkType validates a value against a Go type. It matches fields by JSON name. It decodes leaves
-// as JSON, so that types such as durations and quantities validate themselves.
+// checkType validates a JSON-like value against a Go type. It matches struct fields by their JSON
+// names. It checks each scalar by decoding it as JSON into its Go type, so that types such as
+// durations and quantities apply their own validation.
 func checkType(value any, t reflect.Type, path []any) []*problem {
 	if t.Kind() == reflect.Pointer {
 		return checkType(value, t.Elem(), path)

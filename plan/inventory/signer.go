@@ -18,20 +18,22 @@ const (
 // key is not a CA.
 func signedAuthorities() []string { return []string{"kubernetes", "etcd", "front-proxy"} }
 
-// Signer is a `signer "KIND"` block of the PKI.
+// Signer is a `signer "KIND"` block inside the `pki` block. It describes an external service or
+// program that signs certificates.
 type Signer struct {
 	Kind        string        // SignerCFSSL | SignerCommand
 	Authorities []string      // the CAs that it signs for; default: all
 	Timeout     time.Duration // per certificate; default 30s
 
-	// These fields configure SignerCFSSL: the server, its signing profile ("" for the default), the
-	// key that authenticates requests, and the CA of an https URL ("" for the system's CAs). The
-	// files are local, and an Inventory never holds their content.
+	// These fields configure SignerCFSSL. URL is the cfssl server, and Profile is its signing
+	// profile ("" for the default). AuthKeyFile holds the key that authenticates requests. CAFile
+	// holds the CAs that verify an https URL ("" for the system's CAs). Both files are local, and
+	// an Inventory never holds their content.
 	URL, Profile, AuthKeyFile, CAFile string
 	Command                           []string // for SignerCommand: the program and its arguments
 
 	Dir   string // the inventory's absolute directory, in which Command runs
-	Place string // of the block, as FILE:LINE
+	Place string // position of the block in the inventory, as FILE:LINE
 }
 
 // SignerOf returns the external signer of a CA, or nil if the CA's key is in Dir.
@@ -124,7 +126,9 @@ func (r *rules) signer(s *Signer) {
 	}
 }
 
-// signsInCluster rejects kubelet CSRs if an external signer holds the cluster CA's key.
+// signsInCluster rejects settings that make kubelets request their certificates from the cluster,
+// if the CA "kubernetes" has an external signer s. The cluster does not have the CA's key in that
+// case, so it can't sign the requests.
 func (r *rules) signsInCluster(s *Signer) {
 	k := &r.inv.Kubelet
 	for field, asks := range map[*string]bool{&k.Certificates: k.Certificates == CertificatesRotated, &k.ServingCertificates: k.ServingCertificates == CertificatesRequested} {
@@ -137,8 +141,8 @@ func (r *rules) signsInCluster(s *Signer) {
 
 var profileName = matching(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$`, invalidText, "is not the name of a profile: letters, digits, '-', '_' and '.'.", "")
 
-// arguments is the kind of a command line. Arguments may repeat, and all but the first may be
-// empty.
+// arguments returns the attribute type for a command line, given as a list. Unlike other lists, it
+// may contain duplicates. Every element except the program name may be empty.
 func arguments() kind {
 	return kind{
 		name: "list of arguments",

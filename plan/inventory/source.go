@@ -17,10 +17,11 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 )
 
-// maxSource bounds every file that is read, in bytes.
+// maxSource is the maximum size of any file that this package reads, in bytes.
 const maxSource = 16 << 20
 
-// ReadFile reads at most maxSource+1 bytes of a local file, because a device could be endless.
+// ReadFile reads a local file, but stops after maxSource+1 bytes, because the path could be an
+// endless device such as /dev/zero. The extra byte lets callers detect that the file is too large.
 func ReadFile(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -80,7 +81,8 @@ func (d *decoder) parseHCL(src []byte, path string) *hclsyntax.Body {
 
 var heredocWithBlanks = regexp.MustCompile(`^<<-?\w+[ \t]`)
 
-// unreadable returns the problem with the result of reading a file, or nil.
+// unreadable takes the result of reading a file. It returns a problem if the read failed or the
+// file is too large, and otherwise nil.
 func unreadable(path string, src []byte, err error) *problem {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -93,7 +95,8 @@ func unreadable(path string, src []byte, err error) *problem {
 	return nil
 }
 
-// readFailure says why a file can't be read, without the operation's name.
+// readFailure formats a read error as "FILE: CAUSE". It omits the name of the system call, such as
+// "open".
 func readFailure(name string, err error) string {
 	cause := err
 	for errors.Unwrap(cause) != nil {
@@ -124,7 +127,8 @@ func plainText(src []byte) []byte {
 	return src
 }
 
-// notText reports the first NUL or invalid UTF-8 byte. The HCL parser would report each one.
+// notText returns an error for the first NUL byte or invalid UTF-8 byte in a file, or nil. Without
+// this check, the HCL parser would report a separate error for every such byte.
 func notText(src []byte, path string) *problem {
 	if utf8.Valid(src) && !bytes.Contains(src, []byte{0}) {
 		return nil
@@ -135,8 +139,8 @@ func notText(src []byte, path string) *problem {
 	return invalidFormat.at(&hcl.Range{Filename: path, Start: at, End: at}, "Line %d has a byte that is not UTF-8 text.", at.Line).advise("Save it as UTF-8.")
 }
 
-// looksLike guesses the format of a source from its first line that is not blank or a comment. It
-// returns "JSON", "YAML", or "" for invalid HCL.
+// looksLike guesses the format of a file that is not valid HCL, from its first line that is neither
+// blank nor a comment. It returns "JSON", "YAML", or "" if it can't tell.
 func looksLike(src []byte) string {
 	for line := range bytes.Lines(src) {
 		line = bytes.TrimSpace(line)
@@ -163,7 +167,8 @@ func bodyOf(file *hcl.File) *hclsyntax.Body {
 	return body
 }
 
-// Limits on one expression, because the parser and evaluator are recursive.
+// Limits on the nesting depth and on the number of operators in one expression. The HCL parser and
+// evaluator are recursive, so larger expressions could overflow the stack.
 const (
 	maxDepth     = 100
 	maxOperators = 2000
@@ -188,7 +193,7 @@ func tooDeep(src []byte, filename string) *problem {
 		case hclsyntax.TokenComma:
 			operators = 0
 		case hclsyntax.TokenNewline:
-			if depth <= 2 { // the end of an attribute, unless it is in a nested block
+			if depth <= 2 { // near the top level, a newline probably ends an attribute, so restart the count
 				operators = 0
 			}
 		case hclsyntax.TokenBang, hclsyntax.TokenMinus, hclsyntax.TokenPlus, hclsyntax.TokenStar,

@@ -8,23 +8,24 @@ import (
 	"time"
 )
 
-// SSH holds the settings for connecting to a host. In Host.SSH every field is resolved.
+// SSH holds the settings for connecting to a host. In Host.SSH, the values from the top-level ssh
+// block and the defaults are already filled in.
 type SSH struct {
-	Address     string        // IP address or name for SSH, per host; "": Host.Address
+	Address     string        // IP address or name to connect to; set only for a host; "" means Host.Address
 	User        string        // default "root"
 	Port        int           // default 22
 	KeyFiles    []string      // "~" expanded, absolute
 	Agent       bool          // use SSH_AUTH_SOCK; default: true when no key file is given
 	KnownHosts  string        // absolute; default ~/.ssh/known_hosts
-	Fingerprint string        // "SHA256:…" of the host key, per host
+	Fingerprint string        // "SHA256:…" of the host key; set only for a host
 	Become      bool          // run privileged work through sudo -n; default: User is not root
 	Bastion     *Bastion      // jump host, or nil
-	Timeout     time.Duration // of one connection attempt; default 10s
+	Timeout     time.Duration // timeout of one connection attempt; default 10s
 	Defaulted   Defaulted
 }
 
-// Defaulted marks the settings that the inventory does not set. For those, the user's SSH
-// configuration applies when kinstall connects.
+// Defaulted marks the SSH settings that the inventory does not set. For these settings, kinstall
+// uses the values from the user's SSH configuration when it connects.
 type Defaulted struct{ User, Port, KeyFiles, KnownHosts, Become, Bastion bool }
 
 // Bastion is the `bastion` block inside `ssh`: a jump host. Its host key is verified too.
@@ -38,8 +39,9 @@ type Bastion struct {
 	Defaulted   Defaulted
 }
 
-// sshBlock returns the top-level ssh block, or a host's. Only a host's block accepts address and
-// fingerprint, and its defaults come from the top-level block.
+// sshBlock returns the schema of the top-level ssh block or, if inHost is true, of the ssh block
+// inside a host. Only the block inside a host accepts the attributes `address` and `fingerprint`.
+// Its defaults come from the top-level block.
 func sshBlock(inHost bool) *block {
 	b := &block{
 		name: "ssh",
@@ -203,7 +205,8 @@ var login = matching(`^[A-Za-z_][A-Za-z0-9_.-]{0,31}$`, invalidUser, "is not a l
 // loginNameForm matches DNS names and Host aliases from an SSH configuration.
 var loginNameForm = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?$`)
 
-// loginAddress accepts an SSH destination that can't be mistaken for an option.
+// loginAddress validates the address for SSH: an IP address, a DNS name or a Host alias. The value
+// can't begin with "-", so it can't be mistaken for a command-line option.
 func loginAddress(s string) *problem {
 	if _, err := netip.ParseAddr(s); err != nil && loginNameForm.MatchString(s) && strings.Trim(s[strings.LastIndexByte(s, '.')+1:], "0123456789") != "" {
 		return nil
@@ -215,7 +218,8 @@ func loginAddress(s string) *problem {
 	return f
 }
 
-// bastionAddress also takes "", which turns an inherited jump host off.
+// bastionAddress accepts an IP address, a DNS name, or "". The empty string turns off the bastion
+// that a host would inherit from the top-level ssh block.
 func bastionAddress(s string) *problem {
 	if s == "" {
 		return nil

@@ -10,14 +10,15 @@ import (
 // UserStep is a `step "NAME"` block: the user's own packages, files, service or script on hosts.
 type UserStep struct {
 	Name   string
-	Hosts  []string // by name; if Hosts, Roles and Labels are empty, the step is for all hosts
+	Hosts  []string // host names; if Hosts, Roles and Labels are all empty, the step runs on all hosts
 	Roles  []string
 	Labels map[string]string
 	// Count limits the step to that many of the selected hosts; 0 means all. Spread is a node
 	// label, or "". If it is set, the chosen hosts are spread evenly across the label's values.
 	Count  int
 	Spread string
-	// Before and After name a phase (see Phases). At most one of them is set.
+	// Before and After each name a phase of the apply (see Phases). The step runs before or after
+	// that phase. At most one of the two is set.
 	Before, After string
 	// Packages lists Debian package names. Files maps a path on the hosts to an absolute local
 	// path. Mode applies to all of these files.
@@ -27,13 +28,13 @@ type UserStep struct {
 	// Secret is the path of a file with a random value that is the same on all of the step's hosts,
 	// or "".
 	Secret string
-	// Certificate is the path on the hosts of a server certificate, or "". It is valid for the host
-	// and CertSANs.
+	// Certificate is the path on the hosts of a server certificate, or "". The certificate is valid
+	// for the host's name and address, and for the entries of CertSANs.
 	Certificate string
 	CertSANs    []string
-	// Directory holds the unit's data, or is "". User owns the directory, the secret and the
-	// certificate's key. The files in the field Files belong to root, because they may include
-	// systemd units.
+	// Directory is the data directory of the step's systemd unit, or "". The field User names the
+	// owner of that directory, of the secret and of the certificate's key. The copied files (the
+	// field Files) always belong to root, because they may include systemd units.
 	Directory, User string
 	Unit            string
 	Sysctls         map[string]string
@@ -41,15 +42,17 @@ type UserStep struct {
 	// the path in the field Creates exists.
 	Run, Unless, Creates string
 
-	Place string // of the block, as FILE:LINE
+	Place string // position of the block in the inventory, as FILE:LINE
 }
 
-// Phases returns the valid values of a step's before and after, in order.
+// Phases returns the phases of an apply, in the order in which they run. A step block can name them
+// in its attributes `before` and `after`.
 func Phases() []string {
 	return []string{"preparation", "etcd", "runtimes", "network", "masters", "workers", "dns", "addons"}
 }
 
-// On reports whether the step selects the host. With a Count, the host is only a candidate.
+// On reports whether the host matches the step's hosts, roles and labels. If the step has a Count,
+// it runs on only that many of the matching hosts.
 func (s *UserStep) On(h Host) bool {
 	return (len(s.Hosts) == 0 || slices.Contains(s.Hosts, h.Name)) && h.matches(s.Roles, s.Labels)
 }
@@ -165,11 +168,12 @@ func (r *rules) steps() {
 	}
 }
 
-// maxScript limits a script, in bytes. The script is one argument of sh, and Linux limits an
-// argument to 128 KiB.
+// maxScript is the maximum size of a script, in bytes. The script is passed to sh as a single
+// argument, so it must stay below Linux's limit of 128 KiB for an argument.
 const maxScript = 16 << 10
 
-// script is the kind of a shell script. It converts CRLF to LF.
+// script returns the attribute type for a shell script. Windows line endings (CRLF) are converted
+// to LF.
 func script() kind {
 	return written("shell script", func(_ env, s string) (string, *problem) {
 		switch s = strings.TrimSpace(strings.ReplaceAll(s, "\r\n", "\n")); {
@@ -182,7 +186,8 @@ func script() kind {
 	})
 }
 
-// fileMode is the kind of an octal file mode that lets the owner read.
+// fileMode returns the attribute type for an octal file mode, such as "0644". The mode must allow
+// the owner to read the file.
 func fileMode() kind {
 	return written("permissions", func(_ env, s string) (uint32, *problem) {
 		mode, err := strconv.ParseUint(s, 8, 32)

@@ -5,7 +5,8 @@ import (
 	"net/netip"
 )
 
-// stack holds the attribute names and fields of one address family.
+// stack describes the network settings of one IP family, so that the same checks can validate IPv4
+// and IPv6. It holds the attribute names for messages, and pointers to the values.
 type stack struct {
 	podCIDR, podSubnetSize, serviceCIDR, podSubnet string
 	pods, services                                 *netip.Prefix
@@ -14,7 +15,8 @@ type stack struct {
 	subnet                                         func(*hostDecl) *netip.Prefix
 }
 
-// stacks returns one stack, or two for a dual-stack cluster.
+// stacks returns the network settings of each IP family that the cluster uses. A dual-stack cluster
+// has two.
 func (r *rules) stacks() []stack {
 	c := &r.inv.Cluster
 	stacks := []stack{{
@@ -32,7 +34,8 @@ func (r *rules) stacks() []stack {
 	})
 }
 
-// hasPods and hasServices report whether the network is set and valid.
+// hasPods reports whether the pod network of an IP family is set and valid. hasServices does the
+// same for the service network.
 func (r *rules) hasPods(s stack) bool { return s.pods.IsValid() && r.good(s.pods) }
 
 func (r *rules) hasServices(s stack) bool { return s.services.IsValid() && r.good(s.services) }

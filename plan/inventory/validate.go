@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 )
 
-// rules holds the checks that involve several fields. Each check skips fields that already have an
-// error, so that a problem is reported once.
+// rules holds the state for the checks that involve several fields; each check is a method. A check
+// skips fields that already have an error, so that each problem is reported once.
 type rules struct {
 	*decoder
 	inv      *Inventory
@@ -61,8 +61,11 @@ func (d *decoder) validate(inv *Inventory, hosts []*hostDecl, pools []*poolDecl,
 	r.steps()
 }
 
-// subject returns the source range of a field's value, or of the element at path. If the field is
-// unset, it returns the range of the header of the block that target was decoded from.
+// subject returns the source range that an error about a field should point to. The first argument
+// is a pointer to the field. The optional keys or indices select an element of its value.
+//
+// If the inventory does not set the field, the result is the header of the enclosing block. The
+// second argument is that block's decoded struct.
 func (r *rules) subject(ptr, target any, path ...any) *hcl.Range {
 	if o, ok := r.src[ptr]; ok {
 		return o.at(path...)
@@ -73,7 +76,8 @@ func (r *rules) subject(ptr, target any, path ...any) *hcl.Range {
 	return nil
 }
 
-// of returns the range of a host's field, or the host block's header if the field is unset.
+// of returns the source range that an error about a host's field should point to. That is the
+// field's value or, if the field is unset, the header of the host block.
 func (r *rules) of(h *hostDecl, ptr any, path ...any) *hcl.Range {
 	if o, ok := r.src[ptr]; ok {
 		return o.at(path...)
@@ -81,8 +85,9 @@ func (r *rules) of(h *hostDecl, ptr any, path ...any) *hcl.Range {
 	return h.header.Ptr()
 }
 
-// eitherOf takes two cluster attributes. It returns the source range of the first if that is set,
-// and otherwise the range of the second.
+// eitherOf returns the source range for an error that involves two attributes. That is the range of
+// the first attribute if the inventory sets it, and otherwise the range of the second. If neither
+// is set, it is the header of the cluster block.
 func (r *rules) eitherOf(first, second any) *hcl.Range {
 	if r.isSet(first) {
 		return r.subject(first, &r.inv.Cluster)
@@ -90,7 +95,8 @@ func (r *rules) eitherOf(first, second any) *hcl.Range {
 	return r.subject(second, &r.inv.Cluster)
 }
 
-// elsewhere returns " (FILE:LINE)" for a field, or " (the default)" if it is unset.
+// elsewhere returns a suffix for messages that says where a field is set: " (FILE:LINE)", or " (the
+// default)" if the inventory does not set it.
 func (r *rules) elsewhere(ptr any) string {
 	if at := r.place(ptr); at != "" {
 		return fmt.Sprintf(" (%s)", at)
@@ -121,8 +127,8 @@ func (r *rules) rolesKnown() bool {
 	return !r.hostsUnknown && !slices.ContainsFunc(r.hosts, func(h *hostDecl) bool { return !r.good(&h.Roles) })
 }
 
-// standalone reports whether the inventory has only container hosts and no Kubernetes. It may also
-// have etcd members for flannel.
+// standalone reports whether the inventory has no Kubernetes cluster, but only hosts with the role
+// "container". Hosts with the role "etcd" are also allowed if the network is flannel.
 func (r *rules) standalone() bool {
 	return r.rolesKnown() && r.inv.LoadBalancer == nil && len(r.with(RoleContainer)) > 0 &&
 		!slices.ContainsFunc(r.hosts, func(h *hostDecl) bool {
@@ -132,8 +138,9 @@ func (r *rules) standalone() bool {
 		})
 }
 
-// kubernetes reports missing attributes that Kubernetes requires. It also rejects container hosts
-// if flannel stores its subnets in the Kubernetes API.
+// kubernetes reports missing attributes that Kubernetes requires. If flannel stores its subnets in
+// the Kubernetes API, it also rejects hosts with the role "container", because they are not
+// Kubernetes nodes.
 func (r *rules) kubernetes() {
 	if !r.standalone() {
 		r.report(r.forKubernetes...)

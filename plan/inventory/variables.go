@@ -19,8 +19,8 @@ import (
 // EnvironmentPrefix is the prefix of environment variables that set inventory variables.
 const EnvironmentPrefix = "KINSTALL_VAR_"
 
-// variableBlock describes the block for the reference and for messages. decoder.variables decodes
-// it.
+// variableBlock returns the schema of a `variable` block. The schema is used only for documentation
+// and error messages, because decoder.variables decodes these blocks itself.
 func variableBlock() *block {
 	return &block{
 		name:  "variable",
@@ -67,8 +67,8 @@ type variable struct {
 	defaults    *typeexpr.Defaults
 	fallback    *cty.Value
 	validations []*hclsyntax.Block
-	broken      bool // its declaration has a reported error
-	misspelt    bool // an unknown attribute may be a misspelling of default
+	broken      bool // true if an error was reported for the variable's block
+	misspelt    bool // true if the block has an unknown attribute that looks like a misspelling of `default`
 }
 
 // given is the value supplied for a variable: text from the command line or the environment, or a
@@ -169,12 +169,13 @@ func (v *variable) convert(value cty.Value) (cty.Value, error) {
 	return convert.Convert(value, v.typ)
 }
 
-// wantsText reports whether input text is used literally instead of being parsed as HCL.
+// wantsText reports whether a value from -var or the environment is taken as a literal string.
+// Otherwise the value is parsed as an HCL expression.
 func (v *variable) wantsText() bool {
 	if v.typ == cty.DynamicPseudoType {
 		return v.fallback == nil || v.fallback.IsNull() || v.fallback.Type() == cty.String
 	}
-	return v.typ.IsPrimitiveType() // numbers and bools convert
+	return v.typ.IsPrimitiveType() // a string can be converted to a number or bool later
 }
 
 // givenValues collects the inputs of variables. The command line overrides variables files, later
@@ -187,7 +188,8 @@ func (d *decoder) givenValues(variables []*variable, opts Options) map[string]gi
 	}
 	for _, entry := range opts.Env {
 		key, text, _ := strings.Cut(entry, "=")
-		// Ignore undeclared names, which may belong to other inventories.
+		// Ignore environment variables that match no declared variable. They may be meant for
+		// another inventory.
 		if name, ok := strings.CutPrefix(key, EnvironmentPrefix); ok && slices.Contains(names, name) {
 			values[name] = d.givenText(key, text)
 		}
@@ -196,7 +198,7 @@ func (d *decoder) givenValues(variables []*variable, opts Options) map[string]gi
 		for name, g := range d.variablesFile(file) {
 			if !slices.Contains(names, name) {
 				diag := undeclaredVariable.at(&g.rng, "The inventory declares no variable %q.", name)
-				diag.Severity = hcl.DiagWarning // the file may serve several inventories
+				diag.Severity = hcl.DiagWarning // only a warning, because other inventories may use the same variables file
 				d.report(diag.suggest(name, names))
 				continue
 			}
@@ -213,7 +215,8 @@ func (d *decoder) givenValues(variables []*variable, opts Options) map[string]gi
 	return values
 }
 
-// givenText registers the text as a separate source file, so that messages can show it.
+// givenText wraps a value from the command line or the environment. It also adds the text to
+// d.files as if it were a source file, so that error messages can quote it.
 func (d *decoder) givenText(source, text string) given {
 	d.files[source] = &hcl.File{Bytes: []byte(text)}
 	end := hcl.InitialPos
@@ -273,8 +276,8 @@ func (d *decoder) parseVariables(file string) *hcl.File {
 	return parsed
 }
 
-// variableValues returns each variable's value. An invalid value becomes unknown, which suppresses
-// errors in expressions that depend on it.
+// variableValues returns each variable's value. An invalid value is replaced by HCL's unknown
+// value, so that expressions that use the variable report no further errors.
 func (d *decoder) variableValues(variables []*variable, values map[string]given) map[string]cty.Value {
 	result := make(map[string]cty.Value, len(variables))
 	for _, v := range variables {
@@ -291,7 +294,8 @@ func (d *decoder) variableValues(variables []*variable, values map[string]given)
 		case v.fallback != nil:
 			result[v.name] = *v.fallback
 		case v.misspelt || d.givenUnknown:
-			// The error in its default or in the variables file is already reported.
+			// Don't report a missing value. Its likely cause is already reported: a misspelled
+			// `default` attribute, or an unreadable variables file.
 		default:
 			d.report(missingVariable.at(&v.rng, "The variable %q has no default and was given no value.", v.name).
 				advise("Set it with -var %s=…, with -var-file, or with the environment variable %s%s.", v.name, EnvironmentPrefix, v.name))

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// maxBalancers limits the hosts that share a VIP, because their VRRP priorities must be far enough
-// apart.
+// maxBalancers is the maximum number of hosts that share a VIP. Each host needs its own VRRP
+// priority. The priorities must be far enough apart, and VRRP allows at most 255.
 const maxBalancers = 16
 
 // virtualAddress validates the VIP against the inventory. A preflight check later verifies that it
@@ -62,7 +62,8 @@ func (r *rules) virtualAddress() {
 	}
 }
 
-// holding returns the field of h that holds address.
+// holding returns a pointer to h.Address if that equals the given address, and otherwise a pointer
+// to h.AddressV6.
 func holding(h *hostDecl, address netip.Addr) *netip.Addr {
 	if h.Address == address {
 		return &h.Address
