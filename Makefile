@@ -87,8 +87,8 @@ test-networks: build ## test each pod network, network policies, and Docker with
 
 .PHONY: test-changes
 test-changes: export KINSTALL_TESTS = changes
-test-changes: build ## test rolling updates, rollbacks, scaling of nodes and etcd, and upgrades (50 minutes)
-	$(GO) test -count 1 -timeout 40m -run '^(TestSimul|TestRolloutGuarantees|TestUpgradeInterrupted|TestKeyChangesKeepDataReadable)' ./plan ./plan/keyring ./plan/rollout -rapid.checks=500 -rapid.seed=$$(date +%s)
+test-changes: build ## test rolling updates, rollbacks, scaling of nodes and etcd, and upgrades (100 minutes)
+	$(GO) test -count 1 -timeout 90m -run '^(TestSimul|TestRolloutGuarantees|TestUpgradeInterrupted|TestKeyChangesKeepDataReadable)' ./plan ./plan/keyring ./plan/rollout -rapid.checks=500 -rapid.seed=$$(date +%s)
 	$(E2E) -run '^Test(Changes.*|Members|Hosts|Upgrade)$$' ./e2e
 
 .PHONY: test-access

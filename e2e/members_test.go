@@ -127,7 +127,9 @@ func (m *members) settled(t *testing.T, names ...string) {
 			t.Errorf("%s: etcd.service is %s", host, state)
 		}
 	}
-	eventually(t, time.Minute, "nothing to do", func() string {
+	// A controller manager or scheduler that leads exits when its API server restarts slowly. After
+	// several restarts, the kubelet waits minutes before it starts the container again.
+	eventually(t, 4*time.Minute, "nothing to do", func() string {
 		if r := m.run(t, "plan", "-detailed-exitcode", m.inventory); r.code != 0 || !strings.Contains(r.stdout, "No changes") {
 			return r.String()
 		}
