@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // FirstInstallation reports whether all reachable hosts are new, which means that kinstall has not
@@ -31,7 +32,13 @@ func (t *text) existing(sections []section) {
 				created = true
 				continue
 			}
-			key := fmt.Sprint(e.ID, e.Action, e.Fields, e.Text, e.Binary, e.Reasons)
+			if e.Action == resource.Create && e.Text != nil {
+				// Each host's diff has other context lines, so only count the added lines.
+				if added, only := strings.CutPrefix(e.Text.After, e.Text.Before); only {
+					e.Text, e.Brief = nil, []string{"appends " + count(strings.Count(added, "\n"), "line")}
+				}
+			}
+			key := fmt.Sprint(e.ID, e.Action, e.Fields, e.Text, e.Brief, e.Binary, e.Reasons)
 			if hosts[key] == nil {
 				keys, entries[key] = append(keys, key), e
 			}
