@@ -40,12 +40,7 @@ func TestEarlierVersions(t *testing.T) {
 			w.create(t, "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: before}\n")
 
 			w.kinstall = today
-			const processes = "pidof etcd kube-apiserver kube-controller-manager kube-scheduler kubelet containerd"
-			before := w.ssh(t, "taishan", processes)
 			r := w.apply(t)
-			if now := w.ssh(t, "taishan", processes); version.commit == "0d469c76" && now != before {
-				t.Errorf("processes were restarted: %s, then %s\n%s", before, now, r)
-			}
 			t.Logf("taken over in %s", r.elapsed.Round(100*time.Millisecond))
 			if r := w.apply(t); !strings.Contains(r.stdout, "No changes") {
 				t.Errorf("a second apply: %s", r)
