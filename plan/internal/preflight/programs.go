@@ -20,7 +20,7 @@ type ProgramSet struct{ Programs, Debian, RHEL string }
 // state and to unpack the packages of an air-gapped bundle.
 var RequiredPrograms = []ProgramSet{
 	{"awk", "mawk", "gawk"},
-	{"base64 cat chmod chown cp cut date dd df env head id install ln ls mkdir mktemp mv od readlink rm rmdir sha256sum sleep sort stat sync tail timeout tr true uname uniq wc", "coreutils", "coreutils"},
+	{"base64 cat chmod chown cp cut date dd df env head id install ln ls mkdir mktemp mv od readlink rm rmdir sha256sum sleep sort stat sync tail timeout touch tr true uname uniq wc", "coreutils", "coreutils"},
 	{"bash", "bash", "bash"},
 	{"find", "findutils", "findutils"},
 	{"flock nsenter unshare", "util-linux", "util-linux"},
