@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -133,7 +134,7 @@ cp "$3" "$5/member/db"
 // logOf returns the first record of an etcd write-ahead log, which holds the given cluster ID.
 func logOf(t *testing.T, cluster uint64) []byte {
 	t.Helper()
-	metadata, err := (&etcdserverpb.Metadata{NodeID: 1, ClusterID: cluster}).Marshal()
+	metadata, err := proto.Marshal(&etcdserverpb.Metadata{NodeID: proto.Uint64(1), ClusterID: &cluster})
 	if err != nil {
 		t.Fatal(err)
 	}

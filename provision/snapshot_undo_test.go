@@ -13,6 +13,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -24,7 +25,7 @@ import (
 // etcdData writes a fake etcd data directory on a host. The database holds its revision and a name.
 func etcdData(t *testing.T, directory string, cluster uint64, revision int, name string) {
 	t.Helper()
-	metadata, err := (&pb.Metadata{NodeID: 1, ClusterID: cluster}).Marshal()
+	metadata, err := proto.Marshal(&pb.Metadata{NodeID: proto.Uint64(1), ClusterID: &cluster})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
@@ -101,7 +102,7 @@ func (s *scanner) visit(bucket string, key, value []byte) error {
 		return nil
 	}
 	var kv mvccpb.KeyValue
-	if err := kv.Unmarshal(value); err != nil {
+	if err := proto.Unmarshal(value, &kv); err != nil {
 		return errDamaged
 	}
 	name := string(kv.Key)

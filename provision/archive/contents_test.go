@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -51,7 +52,7 @@ func boltLeaf(entries ...boltEntry) []byte {
 // snapshotWith builds an etcd snapshot with one leaf page for each revision, the newest first. A
 // revision with a nil value marks a deleted key. Snapshots that a real etcd wrote are tested in the
 // lab tests.
-func snapshotWith(t *testing.T, revisions ...mvccpb.KeyValue) []byte {
+func snapshotWith(t *testing.T, revisions ...*mvccpb.KeyValue) []byte {
 	t.Helper()
 	file := make([]byte, 2*testPageSize)
 	add := func(page []byte) uint64 {
@@ -69,7 +70,7 @@ func snapshotWith(t *testing.T, revisions ...mvccpb.KeyValue) []byte {
 		if kv.Value == nil {
 			key = append(key, 't')
 		}
-		data, err := kv.Marshal()
+		data, err := proto.Marshal(kv)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -112,7 +113,7 @@ func (testKeys) Bytes(string, resource.Part) ([]byte, error) {
 }
 
 // stored encodes and encrypts an object with the API server's own code.
-func stored(t *testing.T, path string, object interface{ Marshal() ([]byte, error) }, key resource.StorageKey, secret []byte) mvccpb.KeyValue {
+func stored(t *testing.T, path string, object interface{ Marshal() ([]byte, error) }, key resource.StorageKey, secret []byte) *mvccpb.KeyValue {
 	t.Helper()
 	raw, err := object.Marshal()
 	if err != nil {
@@ -133,7 +134,7 @@ func stored(t *testing.T, path string, object interface{ Marshal() ([]byte, erro
 	if err != nil {
 		t.Fatal(err)
 	}
-	return mvccpb.KeyValue{Key: []byte(registry + path), Value: append([]byte(key.Prefix()), data...)}
+	return &mvccpb.KeyValue{Key: []byte(registry + path), Value: append([]byte(key.Prefix()), data...)}
 }
 
 func TestContents(t *testing.T) {
@@ -155,7 +156,7 @@ func TestContents(t *testing.T) {
 		stored(t, "secrets/a/rewritten", large, key("secretbox", "ancient", nil), wrong),
 		stored(t, "secrets/a/rewritten", large, key("secretbox", "one", nil), right),
 		stored(t, "secrets/b/deleted", large, plain, nil),
-		mvccpb.KeyValue{Key: []byte(registry + "secrets/b/deleted")},
+		&mvccpb.KeyValue{Key: []byte(registry + "secrets/b/deleted")},
 		stored(t, "secrets/c/same-name", large, key("secretbox", "one", nil), wrong),
 		stored(t, "secrets/d/same-name", large, key("aescbc", "one", nil), wrong),
 		stored(t, "secrets/e/lost", large, key("secretbox", "lost", nil), right),

@@ -5,6 +5,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kinstall/kinstall/plan/fact"
 )
@@ -45,8 +46,8 @@ func parseEtcdData(text []byte) (any, error) {
 			break
 		}
 		var metadata pb.Metadata
-		if record := walRecord(content[:length]); record != nil && metadata.Unmarshal(record) == nil && metadata.NodeID != 0 {
-			return fact.EtcdData{MemberID: metadata.NodeID, ClusterID: metadata.ClusterID}, nil
+		if record := walRecord(content[:length]); record != nil && proto.Unmarshal(record, &metadata) == nil && metadata.GetNodeID() != 0 {
+			return fact.EtcdData{MemberID: metadata.GetNodeID(), ClusterID: metadata.GetClusterID()}, nil
 		}
 		content = content[length+padding:]
 	}
