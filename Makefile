@@ -109,8 +109,8 @@ test-addons: build ## test add-ons, custom steps, bundles and mirror hosts; requ
 
 .PHONY: test-earlier
 test-earlier: export KINSTALL_TESTS = earlier
-test-earlier: build ## test taking over clusters that earlier versions of kinstall installed (10 minutes)
-	$(E2E) -run '^TestEarlierVersions$$' ./e2e
+test-earlier: build ## test taking over and upgrading clusters that earlier versions of kinstall installed (15 minutes)
+	$(E2E) -run '^TestEarlierVersions' ./e2e
 
 .PHONY: test-packages
 test-packages: export KINSTALL_TESTS = packages
@@ -184,6 +184,11 @@ bench: build ## measure a plan of 5,000 hosts, installation time against kubeadm
 	$(GO) test -run '^$$' -bench Plan ./plan
 	$(E2E) -run '^TestBenchmark' ./provision/ssh
 	$(E2E) -run '^TestBenchmark' ./e2e
+
+.PHONY: minor
+minor: ## prepare a new minor version: make minor KUBERNETES=1.38.0 ETCD=3.7.5
+	$(GO) test -timeout 2h -count 1 -run '^TestFlags$$' ./e2e/components -update $(addprefix -kubernetes=,$(KUBERNETES)) $(addprefix -etcd=,$(ETCD))
+	$(GO) test -run '^(TestReleasesAreComplete|TestRemovedFlags)$$' ./plan/inventory
 
 .PHONY: clean
 clean: ## remove bin/ and dist/

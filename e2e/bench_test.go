@@ -203,7 +203,7 @@ func (k *kubeadm) write(t *testing.T, host, to, content string) {
 const (
 	benchContainerd = `version = 3
 [plugins."io.containerd.cri.v1.images".pinned_images]
-  sandbox = "registry.k8s.io/pause:3.10.1"
+  sandbox = "registry.k8s.io/pause:%s"
 [plugins."io.containerd.cri.v1.runtime"]
   restrict_oom_score_adj = true
 [plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc]
@@ -253,7 +253,7 @@ func (k *kubeadm) prepare(t *testing.T, host string, index int) {
 	k.send(t, host, mirrored(k.w, "github.com/containerd/containerd/releases/download/v%s/containerd-%s-linux-amd64.tar.gz", v.Containerd, v.Containerd), "/root/containerd.tar.gz")
 	k.send(t, host, mirrored(k.w, "github.com/containernetworking/plugins/releases/download/v%s/cni-plugins-linux-amd64-v%s.tgz", v.CNI, v.CNI), "/root/cni.tgz")
 	k.send(t, host, mirrored(k.w, "github.com/opencontainers/runc/releases/download/v%s/runc.amd64", v.Runc), "/usr/local/sbin/runc")
-	k.write(t, host, "/etc/containerd/config.toml", benchContainerd)
+	k.write(t, host, "/etc/containerd/config.toml", fmt.Sprintf(benchContainerd, v.Pause))
 	k.write(t, host, "/etc/systemd/system/containerd.service", benchContainerdUnit)
 	k.write(t, host, "/etc/systemd/system/kubelet.service", benchKubeletUnit)
 	k.write(t, host, "/etc/cni/net.d/10-bridge.conflist", fmt.Sprintf(`{"cniVersion":"1.0.0","name":"bridge","plugins":[{"type":"bridge","bridge":"cni0","isGateway":true,"ipam":{"type":"host-local","ranges":[[{"subnet":"10.244.%d.0/24"}]],"routes":[{"dst":"0.0.0.0/0"}]}}]}`, index))

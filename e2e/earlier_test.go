@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -16,6 +17,7 @@ import (
 // nothing. The test needs the Git history.
 func TestEarlierVersions(t *testing.T) {
 	partOf(t, "earlier")
+	buildPrevious(t)
 	for _, version := range []struct {
 		commit string
 		parts  []string
@@ -31,7 +33,8 @@ func TestEarlierVersions(t *testing.T) {
 				parts = append(parts, filepath.Join(tree, "e2e", part))
 			}
 			w := newWorld(t, "e2e-earlier", parts...)
-			w.edit(t, "network \"routes\" {}", fmt.Sprintf("etcd {\n  version = %q\n}\n\nnetwork \"routes\" {}", components.Default().Etcd))
+			w.pinPreviousEtcd(t)
+			w.pinPreviousContainerd(t)
 
 			today := w.kinstall
 			w.kinstall = filepath.Join(tree, "kinstall")
@@ -54,6 +57,57 @@ func TestEarlierVersions(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestEarlierVersionsUpgrade installs a cluster with kinstall's commit 0d469c76. One apply of the
+// current version must upgrade Kubernetes and etcd by a minor version, while a client reads from
+// etcd through the API and loses no request.
+func TestEarlierVersionsUpgrade(t *testing.T) {
+	partOf(t, "earlier")
+	buildPrevious(t)
+	tree := buildEarlier(t, "0d469c76")
+	parts := kubernetes("upgrade")
+	for i := range parts {
+		parts[i] = filepath.Join(tree, "e2e", parts[i])
+	}
+	cluster, _, _ := strings.Cut(string(must(os.ReadFile(parts[0]))), `host "kunlun"`) // one worker is enough
+	if err := os.WriteFile(parts[0], []byte(cluster), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	w := newWorld(t, "e2e-earlier", parts...)
+	before, after := components.Previous(), components.Default()
+	w.edit(t, `"1.35.4"`, fmt.Sprintf("%q", before.Kubernetes))
+	w.pinPreviousContainerd(t)
+
+	today := w.kinstall
+	w.kinstall = filepath.Join(tree, "kinstall")
+	w.apply(t)
+	w.create(t, "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: before}\n")
+	api := w.poll(t, "the API through the load balancer", addresses["emei"]+":8443", "/api/v1/namespaces/default/configmaps/before")
+
+	w.kinstall = today
+	w.edit(t, fmt.Sprintf("%q", before.Kubernetes), fmt.Sprintf("%q", after.Kubernetes))
+	w.edit(t, fmt.Sprintf("  version = %q\n", before.Etcd), "") // use the default
+	r := w.apply(t)
+	seen := api()
+	t.Logf("upgraded in %s; %s", r.elapsed.Round(100*time.Millisecond), seen)
+	if len(seen.Lost) > 0 {
+		t.Errorf("lost: %v", seen.Lost)
+	}
+	upgradedTo(t, w, append([]string{"huashan"}, masters...), "v"+after.Kubernetes)
+	for _, host := range masters {
+		if runs := w.ssh(t, host, "/proc/$(pidof etcd)/exe --version"); !strings.Contains(runs, "Version: "+after.Etcd) {
+			t.Errorf("etcd on %s: %s", host, runs)
+		}
+	}
+	w.unchanged(t)
+}
+
+// pinPreviousContainerd sets containerd's version in an inventory of an earlier commit. The mirror
+// lacks the newer patch that the current version would choose.
+func (w *world) pinPreviousContainerd(t *testing.T) {
+	t.Helper()
+	w.edit(t, `runtime "containerd" {`, fmt.Sprintf("runtime \"containerd\" {\n  version = %q", components.Previous().Containerd))
 }
 
 // buildEarlier returns a directory with the files of a commit and its kinstall binary.

@@ -12,6 +12,7 @@ import (
 
 	"sigs.k8s.io/yaml"
 
+	"github.com/kinstall/kinstall/e2e/components"
 	"github.com/kinstall/kinstall/e2e/hardeningtest"
 	"github.com/kinstall/kinstall/plan/hardening"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -101,7 +102,7 @@ func benchmark(t *testing.T, w *world, waived map[string]string) {
 		}
 		passed, scored := 0, 0
 		for _, rule := range hardening.Rules() {
-			if !rule.Applies(inventory.HardeningCIS, "1.36.3") {
+			if !rule.Applies(inventory.HardeningCIS, components.Default().Kubernetes) {
 				continue
 			}
 			switch problem := hardeningtest.Check(rule, seen); {

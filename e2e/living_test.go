@@ -23,6 +23,7 @@ func TestHostsAndVersions(t *testing.T) {
 	w := newWorld(t, "e2e-living", kubernetes("single")...)
 	previous, next := components.PreviousKubernetes, components.Default().Kubernetes
 	w.edit(t, fmt.Sprintf("%q", next), fmt.Sprintf("%q", previous))
+	w.pinPreviousEtcd(t)
 	nodes := func(t *testing.T, version string, want ...string) {
 		t.Helper()
 		var found []string

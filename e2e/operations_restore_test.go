@@ -281,7 +281,9 @@ func TestOperationsRestoreUpgrade(t *testing.T) {
 	buildPrevious(t)
 	w := newRecoveryWorld(t, "e2e-restore-upgrade", "single")
 	w.edit(t, components.Default().Kubernetes, components.PreviousKubernetes)
+	etcd := w.pinPreviousEtcd(t)
 	w.recoveryInstall(t)
+	w.edit(t, etcd, "") // etcd is upgraded too
 	w.edit(t, components.PreviousKubernetes, components.Default().Kubernetes)
 	w.apply(t)
 	recoverySays(t, w.recoveryStep(t, 0, `kinstall restore lab.hcl wuxia.backup`), "the backup is from before the upgrade")

@@ -28,7 +28,7 @@ func TestOperationsSettings(t *testing.T) {
 
 type settingsStory struct{ *world }
 
-const settingsVersionLine = `version = "1.36.3"`
+const settingsVersionLine = `version = "1.37.3"`
 
 // editUntilEnd edits the inventory for the rest of a test.
 func (s settingsStory) editUntilEnd(t *testing.T, old, replacement string) {

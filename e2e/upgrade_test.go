@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kinstall/kinstall/e2e/components"
+	"github.com/kinstall/kinstall/plan/inventory"
 )
 
 // upgradeWorkload is a Service with two pods, of which one may be evicted at a time. A terminating
@@ -82,10 +83,11 @@ func TestUpgrade(t *testing.T) {
 	tell(t, []chapter{
 		{"a version that the source lacks", func(t *testing.T) {
 			defer w.write(t, string(good))
-			w.edit(t, fmt.Sprintf("%q", components.PreviousKubernetes), `"1.35.99"`)
+			missing := inventory.MinorOf(components.PreviousKubernetes) + ".99"
+			w.edit(t, fmt.Sprintf("%q", components.PreviousKubernetes), fmt.Sprintf("%q", missing))
 			r := w.run(t, "plan", w.inventory)
 			t.Log(r)
-			if r.code != 1 || !strings.Contains(r.stderr, "1.35.99") {
+			if r.code != 1 || !strings.Contains(r.stderr, missing) {
 				t.Errorf("%s", r)
 			}
 		}},
@@ -184,8 +186,8 @@ func upgradedTo(t *testing.T, w *world, all []string, version string) {
 
 // badVersion offers a version whose API server image lacks the binary.
 func badVersion(t *testing.T, w *world, mirror, good string) {
-	const bad = "1.36.99"
 	version := components.Default().Kubernetes
+	bad := inventory.MinorOf(version) + ".99"
 	other := t.TempDir()
 	folder := filepath.Join(other, "dl.k8s.io/release/v"+bad+"/bin/linux/amd64")
 	if err := os.MkdirAll(folder, 0o755); err != nil {

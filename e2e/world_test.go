@@ -80,7 +80,7 @@ var prepared = sync.OnceValues(func() (world, error) {
 	return world{kinstall: binary, mirror: mirror}, nil
 })
 
-// buildPrevious adds the previous minor version of Kubernetes to the shared mirror.
+// buildPrevious adds the versions that upgrade tests start from to the shared mirror.
 func buildPrevious(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
@@ -90,10 +90,19 @@ func buildPrevious(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	builder := components.Builder{CacheDir: cache, Versions: components.Default(), Log: t.Logf}
-	if _, err := builder.BuildKubernetes(t.Context(), components.PreviousKubernetes); err != nil {
+	builder := components.Builder{CacheDir: cache, Versions: components.Previous(), Log: t.Logf}
+	if _, err := builder.Build(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// pinPreviousEtcd adds an etcd block with the previous version, and returns the block. The mirror
+// lacks the default etcd of the previous Kubernetes version.
+func (w *world) pinPreviousEtcd(t *testing.T) string {
+	t.Helper()
+	block := fmt.Sprintf("etcd {\n  version = %q\n}\n\n", components.Previous().Etcd)
+	w.edit(t, `network "routes"`, block+`network "routes"`)
+	return block
 }
 
 // partOf assigns a test to a group of long tests. The test is skipped unless the comma-separated

@@ -3,7 +3,7 @@
 # IP, which moves to the other load balancer if its host fails.
 
 cluster "production" {
-  version  = "1.36.3"
+  version  = "1.37.3"
   endpoint = "api.k8s.example.com:8443"
   pod_cidr = "10.244.0.0/16"
 }

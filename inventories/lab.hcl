@@ -15,7 +15,7 @@ variable "mirror" {
 }
 
 cluster "wuxia" {
-  version      = "1.36.3"
+  version      = "1.37.3"
   endpoint     = "kubernetes.default.svc:8443"
   pod_cidr     = "10.244.0.0/16"
   service_cidr = "10.96.0.0/12"
@@ -28,7 +28,7 @@ ssh {
 }
 
 etcd {
-  version = "3.6.16"
+  version = "3.7.5"
 }
 
 network "routes" {}

@@ -32,7 +32,7 @@ locals {
 }
 
 cluster "large" {
-  version  = "1.36.3"
+  version  = "1.37.3"
   endpoint = "${local.api}:6443"
 
   # Users connect through an existing load balancer, whose name is in DNS.

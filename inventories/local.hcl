@@ -4,7 +4,7 @@
 # below is optional.
 
 cluster "production" {
-  version  = "1.36.3"
+  version  = "1.37.3"
   pod_cidr = "10.244.0.0/16"
 
   # kubectl connects to master-1, and its kubeconfig has a context for each

@@ -3,7 +3,7 @@
 # each host.
 
 cluster "production" {
-  version  = "1.36.3"
+  version  = "1.37.3"
   pod_cidr = "10.244.0.0/16"
 }
 

@@ -2,7 +2,7 @@
 # load balancer, clients connect to the API server directly.
 
 cluster "solo" {
-  version = "1.36.3"
+  version = "1.37.3"
 }
 
 ssh {

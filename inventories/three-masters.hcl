@@ -3,7 +3,7 @@
 # attributes.
 
 cluster "production" {
-  version = "1.36.3"
+  version = "1.37.3"
 
   # The API endpoint. kinstall points this name to the virtual IP in each
   # host's /etc/hosts, and adds it to the API server certificates. For your

@@ -3,7 +3,7 @@
 # host returns.
 
 cluster "production" {
-  version = "1.36.3"
+  version = "1.37.3"
 
   # kinstall points this name to the virtual IP in each host's /etc/hosts, and
   # adds both to the API server certificates.

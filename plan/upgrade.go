@@ -90,6 +90,9 @@ func (p *Plan) upgrade(o Observed) *Upgrade {
 		if len(preflight.CheckSkew(p.index(), o)) == 0 {
 			u.Risks = append(u.Risks, p.skewFixed(o)...)
 			u.Risks = append(u.Risks, p.deprecated(o)...)
+			if u.minor {
+				u.Risks = append(u.Risks, p.Inventory.UpgradeWarnings()...)
+			}
 		}
 	}
 	for _, other := range model.OtherSoftware(p.Inventory) {
@@ -167,7 +170,7 @@ func (p *Plan) deprecated(o Observed) []string {
 			asked[text] = append(asked[text], f.Host)
 		}
 		for _, api := range found.APIs {
-			if model.ReleaseForm.MatchString(api.Removed+".0") && inventory.CompareVersions(api.Removed, minor) <= 0 {
+			if inventory.IsVersion(api.Removed+".0") && inventory.CompareVersions(api.Removed, minor) <= 0 {
 				text := fmt.Sprintf("deprecated API: %s is in use, but %s has removed it; update its clients first", api, minor)
 				asked[text] = append(asked[text], f.Host)
 			}

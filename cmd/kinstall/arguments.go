@@ -142,7 +142,7 @@ func assignments(c *cli.Command, words []string) (map[string]string, error) {
 	for _, word := range words {
 		name, value, ok := strings.Cut(word, "=")
 		if !ok || name == "" {
-			return nil, usageError("for example: -var version=1.36.3", "kinstall %s: -var %s is not NAME=VALUE", c.Name, word)
+			return nil, usageError("for example: -var version=1.37.3", "kinstall %s: -var %s is not NAME=VALUE", c.Name, word)
 		}
 		values[name] = value
 	}

@@ -21,7 +21,7 @@ docs/concepts/reading-a-plan.md explains the output.`,
   kinstall plan lab.hcl
   kinstall plan lab.hcl -limit emei,shaolin
   kinstall plan lab.hcl -skip-unreachable
-  kinstall plan lab.hcl -var version=1.36.3 -show-addresses
+  kinstall plan lab.hcl -var version=1.37.3 -show-addresses
   kinstall plan lab.hcl -out lab.plan       save it to review and apply later
   kinstall plan lab.hcl -json | jq -r '.changes[] | .host + " " + .id'
 

@@ -93,7 +93,7 @@ func (a *app) read(r request) *loaded {
 		}
 		return content, err
 	}
-	l.inv, l.lock, l.diags = a.backend.load(r.file, inventory.Options{Vars: r.vars, VarFiles: r.VarFiles, Env: a.environ, Files: l.files, ReadFile: read, Availability: r.availability})
+	l.inv, l.lock, l.diags = a.backend.load(r.file, inventory.Options{Vars: r.vars, VarFiles: r.VarFiles, Env: a.environ, Files: l.files, ReadFile: read, Availability: r.availability, Now: a.now()})
 	if l.inv != nil {
 		l.inv.Artifacts.Source = cmp.Or(r.source, l.inv.Artifacts.Source)
 		for _, each := range l.inv.Addons {

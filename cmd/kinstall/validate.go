@@ -25,7 +25,7 @@ docs/reference/inventory.md describes every block and attribute.`,
   kinstall validate lab.hcl
   kinstall validate lab.hcl -resolved       show the default values too
   kinstall validate lab.hcl -json           for editors and CI
-  KINSTALL_VAR_version=1.36.3 kinstall validate lab.hcl`,
+  KINSTALL_VAR_version=1.37.3 kinstall validate lab.hcl`,
 		Flags: joined([]cli.Flag{
 			&cli.BoolFlag{Name: "resolved", Usage: "print the inventory with all default values filled in"},
 			&cli.BoolFlag{Name: "json", Usage: "print the diagnostics as JSON"},

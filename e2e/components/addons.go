@@ -11,9 +11,10 @@ import (
 const (
 	MetricsServer = "registry.k8s.io/metrics-server/metrics-server:v0.8.1"
 	LocalPath     = "docker.io/rancher/local-path-provisioner:v0.0.37"
-	Traefik       = "docker.io/library/traefik:v" + traefikVersion
+	Traefik       = "docker.io/library/traefik:v3.7.13"
 )
 
+// traefikVersion is the newest patch on conda-forge. Its image gets the tag of the example add-on.
 const traefikVersion, helmVersion = "3.7.1", "4.2.0"
 
 // Helm is the path of the helm binary, relative to the mirror's directory.

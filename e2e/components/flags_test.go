@@ -13,12 +13,15 @@ import (
 	"testing"
 )
 
-var flagsOf = flag.String("kubernetes", Default().Kubernetes, "the version of which TestFlags writes lists")
+var (
+	flagsOf     = flag.String("kubernetes", Default().Kubernetes, "the Kubernetes version of which TestFlags writes lists")
+	etcdFlagsOf = flag.String("etcd", Default().Etcd, "the etcd version of which TestFlags writes a list")
+)
 
 // TestFlags writes the lists of flags and feature gates that plan/inventory validates against, one
 // for each component and minor version:
 //
-//	go test ./e2e/components -run TestFlags -update -timeout 2h -kubernetes 1.35.4
+//	make minor KUBERNETES=1.38.0 ETCD=3.7.5
 //
 // It queries the real binaries, and builds them if necessary.
 func TestFlags(t *testing.T) {
@@ -26,7 +29,7 @@ func TestFlags(t *testing.T) {
 		t.Skip("-update writes the lists")
 	}
 	v := Default()
-	v.Kubernetes = *flagsOf
+	v.Kubernetes, v.Etcd = *flagsOf, *etcdFlagsOf
 	builder := Builder{Versions: v, Log: t.Logf}
 	mirror, err := builder.fill(t.Context(), []piece{kubernetesPiece(v), etcdPiece(v)})
 	if err != nil {
@@ -58,7 +61,7 @@ func TestFlags(t *testing.T) {
 		if len(names) < 50 {
 			t.Fatalf("%s %s: only %s", list, version, names)
 		}
-		file := list + "-" + version[:strings.LastIndexByte(version, '.')] + ".txt"
+		file := list + "-" + strings.Join(strings.Split(version, ".")[:2], ".") + ".txt"
 		if err := os.WriteFile(filepath.Join("../../plan/inventory/flags", file), []byte(strings.Join(names, "\n")+"\n"), 0o644); err != nil {
 			t.Fatal(err)
 		}

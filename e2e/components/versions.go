@@ -21,22 +21,30 @@ type Versions struct {
 
 // PreviousKubernetes is a Kubernetes release that is one minor version older than the default.
 // Upgrade tests start from it.
-const PreviousKubernetes = "1.35.4"
+const PreviousKubernetes = "1.36.3"
 
 // Default returns the lab's default versions.
 func Default() Versions {
 	return Versions{
-		Kubernetes: "1.36.3",
-		Etcd:       "3.6.16",
-		Containerd: "2.4.2",
+		Kubernetes: "1.37.3",
+		Etcd:       "3.7.5",
+		Containerd: "2.3.8",
 		CNI:        "1.9.1",
-		CoreDNS:    "1.14.7",
-		Pause:      "3.10.1",
+		CoreDNS:    "1.15.0",
+		Pause:      "3.10.2",
 		Runc:       "1.1.5",
-		Flannel:    "0.28.4",
+		Flannel:    "0.28.11",
 		KubeRouter: "2.1.0", // the newest version on the module proxy
 		Docker:     "20.10.24",
 	}
+}
+
+// Previous returns the versions that upgrade tests start from. They are the defaults of kinstall's
+// commit 0d469c76.
+func Previous() Versions {
+	v := Default()
+	v.Kubernetes, v.Etcd, v.Containerd, v.CoreDNS, v.Pause = PreviousKubernetes, "3.6.16", "2.4.2", "1.14.7", "3.10.1"
+	return v
 }
 
 // validate returns an error for the first version that is not a release version. Versions are used

@@ -1,7 +1,7 @@
 # Two nodes: for what users add to a cluster and to its hosts.
 
 cluster "addons" {
-  version = "1.36.3"
+  version = "1.37.3"
 }
 
 network "routes" {}

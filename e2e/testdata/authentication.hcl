@@ -2,7 +2,7 @@
 # is known when the test runs.
 
 cluster "wuxia" {
-  version = "1.36.3"
+  version = "1.37.3"
 }
 
 network "routes" {}

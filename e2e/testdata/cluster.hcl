@@ -1,12 +1,12 @@
 # The end-to-end cluster: three masters and a worker, each reached in another way.
 
 cluster "wuxia" {
-  version  = "1.36.3"
+  version  = "1.37.3"
   endpoint = "kubernetes.default.svc:8443"
 }
 
 etcd {
-  version = "3.6.16"
+  version = "3.7.5"
 }
 
 network "routes" {}

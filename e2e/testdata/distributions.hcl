@@ -1,7 +1,7 @@
 # A cluster on machines with four distributions, which is upgraded; two share an address.
 
 cluster "wuxia" {
-  version  = "1.35.4"
+  version  = "1.36.3"
   endpoint = "kubernetes.default.svc:8443"
 }
 

@@ -2,7 +2,7 @@
 # tests put theirs in place of routes.
 
 cluster "dual" {
-  version         = "1.36.3"
+  version         = "1.37.3"
   pod_cidr_v6     = "fd00:10:244::/56"
   service_cidr_v6 = "fd00:10:96::/112"
 }

@@ -2,7 +2,7 @@
 # and a member of etcd.
 
 cluster "wuxia" {
-  version  = "1.36.3"
+  version  = "1.37.3"
   endpoint = "kubernetes.default.svc:8443"
 }
 

@@ -7,7 +7,7 @@ network "flannel" {
 }
 
 etcd {
-  version = "3.6.16"
+  version = "3.7.5"
 }
 
 host "shaolin" {

@@ -1,7 +1,7 @@
 # Three masters and a worker behind a load balancer that kinstall knows nothing of.
 
 cluster "hidden" {
-  version  = "1.36.3"
+  version  = "1.37.3"
   endpoint = "10.88.0.20:6443"
 
   cert_sans = ["10.88.0.20"]

@@ -1,7 +1,7 @@
 # One control-plane node and one worker, for the checks of status and plan.
 
 cluster "health" {
-  version = "1.36.3"
+  version = "1.37.3"
 }
 
 network "routes" {}

@@ -1,7 +1,7 @@
 # One control-plane node and two workers, managed from several directories.
 
 cluster "team" {
-  version = "1.36.3"
+  version = "1.37.3"
 }
 
 network "routes" {}

@@ -1,7 +1,7 @@
 # A cluster of one master, whose workers come and join it.
 
 cluster "wuxia" {
-  version = "1.36.3"
+  version = "1.37.3"
 }
 
 network "routes" {}

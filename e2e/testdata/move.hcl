@@ -1,7 +1,7 @@
 # A cluster whose hosts get new addresses. Each control-plane node has a load balancer.
 
 cluster "wuxia" {
-  version  = "1.36.3"
+  version  = "1.37.3"
   endpoint = "kubernetes.default.svc:8443"
 }
 

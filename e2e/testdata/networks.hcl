@@ -2,7 +2,7 @@
 # theirs in place of routes.
 
 cluster "nets" {
-  version = "1.36.3"
+  version = "1.37.3"
 }
 
 network "routes" {}

@@ -1,7 +1,7 @@
 # A control-plane node and two workers with a pod network that the user provides.
 
 cluster "solo" {
-  version = "1.36.3"
+  version = "1.37.3"
 }
 
 network "external" {}

@@ -1,7 +1,7 @@
 # One machine that is everything: for what goes wrong.
 
 cluster "solo" {
-  version = "1.36.3"
+  version = "1.37.3"
 }
 
 network "routes" {}

@@ -1,12 +1,12 @@
 # A master with the load balancer, and a worker: for machines with a life before.
 
 cluster "wuxia" {
-  version  = "1.36.3"
+  version  = "1.37.3"
   endpoint = "kubernetes.default.svc:8443"
 }
 
 etcd {
-  version = "3.6.16"
+  version = "3.7.5"
 }
 
 network "routes" {}

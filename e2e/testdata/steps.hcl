@@ -1,7 +1,7 @@
 # Three nodes in two zones: for the examples of docs/guides/steps.md and docs/guides/air-gapped.md.
 
 cluster "steps" {
-  version = "1.36.3"
+  version = "1.37.3"
 }
 
 network "routes" {}

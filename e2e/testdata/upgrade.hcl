@@ -1,7 +1,7 @@
 # The cluster that is upgraded: three masters and two workers, at the previous minor.
 
 cluster "wuxia" {
-  version  = "1.35.4"
+  version  = "1.36.3"
   endpoint = "kubernetes.default.svc:8443"
 }
 

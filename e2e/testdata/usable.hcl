@@ -1,7 +1,7 @@
 # A master and a worker with a life before: for what keeps pods from being used.
 
 cluster "usable" {
-  version = "1.36.3"
+  version = "1.37.3"
 }
 
 network "routes" {}

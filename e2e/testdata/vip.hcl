@@ -1,7 +1,7 @@
 # A master, and two machines that share an address before it.
 
 cluster "solo" {
-  version  = "1.36.3"
+  version  = "1.37.3"
   endpoint = "kubernetes.default.svc:8443"
 }
 

@@ -47,7 +47,7 @@ spec:
       securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: traefik
-        image: docker.io/library/traefik:v3.7.1
+        image: docker.io/library/traefik:v3.7.13
         args:
         - --providers.kubernetesingress
         - --entrypoints.web.address=:8000

@@ -30,7 +30,7 @@ spec:
       tolerations: [{operator: Exists}]
       containers:
       - name: cache
-        image: registry.k8s.io/coredns/coredns:v1.14.7 # nodes already have the image of dns.version
+        image: registry.k8s.io/coredns/coredns:v1.15.0 # nodes already have the image of dns.version
         args: [-conf, /etc/coredns/Corefile]
         readinessProbe: {httpGet: {path: /health, port: 8080}, periodSeconds: 2}
         lifecycle: {preStop: {sleep: {seconds: 5}}} # keep serving until the node uses another cache

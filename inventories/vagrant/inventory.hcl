@@ -18,7 +18,7 @@ locals {
 }
 
 cluster "vagrant" {
-  version  = "1.36.3"
+  version  = "1.37.3"
 }
 
 # Vagrant's user may use sudo without a password.

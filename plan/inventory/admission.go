@@ -117,10 +117,13 @@ func (r *rules) pluginList(flag string, block *[]string) pluginList {
 // knownPlugins reports plugins that the inventory's Kubernetes version lacks, or that the grammar
 // allowed rejects.
 func (r *rules) knownPlugins(list pluginList, allowed grammar) {
-	known := admissionPlugins()
+	known, minor := admissionPlugins(), MinorOf(r.inv.Cluster.Version)
+	removed := func(name string) bool {
+		return removedPlugins[name] != "" && CompareVersions(minor, removedPlugins[name]) >= 0
+	}
 	var names []string
 	for name, since := range known {
-		if since == "" || CompareVersions(MinorOf(r.inv.Cluster.Version), since) >= 0 {
+		if CompareVersions(minor, since) >= 0 && !removed(name) {
 			names = append(names, name)
 		}
 	}
@@ -131,6 +134,9 @@ func (r *rules) knownPlugins(list pluginList, allowed grammar) {
 		case f != nil: // from a flag; the block's names were checked during decoding
 			r.report(f.at(list.at(i)))
 		case slices.Contains(names, name):
+		case removed(name):
+			r.report(unknownChoice.at(list.at(i), "The admission plugin %s was removed in Kubernetes %s. The API server would not start.", name, removedPlugins[name]).advise("Leave it out."))
+		case CompareVersions(minor, releases()[0].minor) > 0: // this version's plugins are unknown
 		case later:
 			r.report(unknownChoice.at(list.at(i), "The admission plugin %s requires Kubernetes %s or newer.", name, since).advise("Remove it until you upgrade."))
 		default:
@@ -142,6 +148,9 @@ func (r *rules) knownPlugins(list pluginList, allowed grammar) {
 		}
 	}
 }
+
+// removedPlugins maps plugins of admissionPlugins to the minor version that removed them.
+var removedPlugins = map[string]string{"JobValidation": "1.37", "PodGroupWorkloadExists": "1.37"}
 
 // admissionPlugins maps each built-in plugin to the minor version that added it, or to "" if all
 // supported versions have it. The list comes from `kube-apiserver --help`. The API server exits if

@@ -8,7 +8,7 @@ import (
 // Cluster is the `cluster "NAME"` block.
 type Cluster struct {
 	Name     string // RFC 1123 label
-	Version  string // Kubernetes version without the leading v: "1.36.3"; may be "" without Kubernetes
+	Version  string // Kubernetes version without the leading v: "1.37.3"; may be "" without Kubernetes
 	Endpoint Endpoint
 	PodCIDR  netip.Prefix // default 10.244.0.0/16
 	// PodSubnetSize is the prefix length of the subnet that each host gets from PodCIDR. The
@@ -50,7 +50,7 @@ func clusterBlock() *block {
 		label: &label{name: "NAME", doc: "The cluster's name (an RFC 1123 label). It appears in certificates and kubeconfigs.",
 			kind: text("name", dnsLabel)},
 		example: `cluster "wuxia" {
-  version   = "1.36.3"
+  version   = "1.37.3"
   endpoint  = "kubernetes.default.svc:8443"
   pod_cidr  = "10.244.0.0/16"
   cert_sans = ["api.example.com"]
@@ -58,7 +58,7 @@ func clusterBlock() *block {
 		attrs: []attr{
 			{name: "version", kind: text("version", kubernetesVersion), required: true, kubernetes: true,
 				doc:     "Kubernetes version, without a leading v. It must be a patch release of a supported minor version.",
-				example: `"1.36.3"`},
+				example: `"1.37.3"`},
 			{name: "endpoint", kind: endpoint(),
 				computed: "the load balancer's address and port; without a load balancer host, the first control-plane node's address and 6443 (required with exactly two control-plane nodes)",
 				doc:      "The address that API clients connect to. Users connect to it, and so do components on workers unless the load balancer is `local`. kinstall adds a DNS name to /etc/hosts on every host if it can map the name to a host of the inventory. That is the case for a host's own name, and for any name if there is a load balancer host or a single control-plane node. Any other name must resolve on every host and be listed in cert_sans. You can't use a name that hosts need for something else (localhost, registries, proxies).",

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
@@ -21,6 +22,9 @@ type decoder struct {
 	read  func(path string) ([]byte, error)
 	files map[string]*hcl.File
 	diags hcl.Diagnostics
+	now   time.Time // see Options.Now
+	// locked is the lock file, on which some default versions depend. It is nil if it is unreadable.
+	locked *Lock
 	// givenUnknown is true if a variables file could not be read.
 	givenUnknown bool
 

@@ -40,13 +40,13 @@ func etcdBlock() *block {
 		name: "etcd",
 		doc:  "The etcd cluster, which runs on the hosts with the role `etcd`.",
 		example: `etcd {
-  version = "3.6.16"
+  version = "3.7.5"
   args    = { "quota-backend-bytes" = 4294967296 }
 }`,
 		attrs: []attr{
-			{name: "version", kind: text("version", versionText), computed: "the [default for the Kubernetes version](inventory.md#versions); without Kubernetes, the newest default",
+			{name: "version", kind: text("version", versionText), computed: "the [default for the Kubernetes version](inventory.md#versions); without Kubernetes, the minor version in the lock file, or else the newest default",
 				doc:     "etcd's version, without a leading v.",
-				example: `"3.6.16"`},
+				example: `"3.7.5"`},
 			{name: "data_dir", kind: text("path on the hosts", dataDirectory("etcd")), fallback: `"/var/lib/etcd"`,
 				doc: "etcd's data directory."},
 			{name: "access", kind: choice(EtcdAccessRoles, EtcdAccessCertificates), computed: "`roles` if the pod network stores its data in etcd; otherwise the current mode",
@@ -67,11 +67,9 @@ func (d *decoder) completeEtcd(inv *Inventory, hosts []*hostDecl) {
 	if d.isSet(&e.Version) {
 		return
 	}
-	switch r, ok := releaseOf(*version); {
-	case ok && d.good(version):
-		e.Version = r.etcd
-	case !d.isSet(version) && slices.ContainsFunc(hosts, func(h *hostDecl) bool { return h.Has(RoleEtcd) }):
-		e.Version = releases()[0].etcd // use the newest default: there is no Kubernetes, or another check reports the missing cluster.version
+	switch _, ok := releaseOf(*version); {
+	case ok && d.good(version), !d.isSet(version) && slices.ContainsFunc(hosts, func(h *hostDecl) bool { return h.Has(RoleEtcd) }):
+		e.Version = defaultsFor(*version, d.locked).etcd
 	default:
 		d.bad[&e.Version] = true
 	}

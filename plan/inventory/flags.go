@@ -53,10 +53,29 @@ var removedFlags = []struct{ programs, flags, since, say string }{
 		"Omit the flag. Components log to standard error, and the journal or the container runtime stores the log."},
 }
 
+// etcdGates maps former experimental flags of etcd, without that prefix, to the feature gates that
+// replace them. The other experimental flags only lost the prefix.
+var etcdGates = map[string]string{
+	"compact-hash-check-enabled":        "CompactHashCheck",
+	"enable-lease-checkpoint":           "LeaseCheckpoint",
+	"enable-lease-checkpoint-persist":   "LeaseCheckpointPersist",
+	"initial-corrupt-check":             "InitialCorruptCheck",
+	"stop-grpc-service-on-defrag":       "StopGRPCServiceOnDefrag",
+	"txn-mode-write-with-shared-buffer": "TxnModeWriteWithSharedBuffer",
+}
+
 // removal returns the version that removed a flag and a hint, or empty strings.
 func removal(program, flag, version string) (since, say string) {
+	if name, ok := strings.CutPrefix(flag, "experimental-"); ok && program == etcdProgram && CompareVersions(MinorOf(version), "3.7") >= 0 {
+		if gate := etcdGates[name]; gate != "" {
+			return "3.7", "Set the feature gate " + gate + " in the flag \"feature-gates\" instead."
+		}
+		if slices.Contains(known(program, version), name) {
+			return "3.7", "Use " + quote(name) + " instead."
+		}
+	}
 	for _, row := range removedFlags {
-		if slices.Contains(strings.Fields(row.programs), program) && slices.Contains(strings.Fields(row.flags), flag) && CompareVersions(version, row.since+".0") >= 0 {
+		if slices.Contains(strings.Fields(row.programs), program) && slices.Contains(strings.Fields(row.flags), flag) && CompareVersions(MinorOf(version), row.since) >= 0 {
 			return row.since, row.say
 		}
 	}
@@ -206,7 +225,7 @@ func (r *rules) gate(name string, ptr, target any, path ...any) {
 // ignores them. All other fields of KubeletConfiguration and KubeProxyConfiguration exist in every
 // supported version.
 func (r *rules) laterSettings(version string, k *Kubelet) {
-	for setting, since := range map[string]string{"memoryReservationPolicy": "1.36", "tlsCurvePreferences": "1.36"} {
+	for setting, since := range map[string]string{"defaultPodSysctls": "1.37", "memoryReservationPolicy": "1.36", "tlsCurvePreferences": "1.36"} {
 		if _, set := k.Settings[setting]; set && CompareVersions(MinorOf(version), since) < 0 {
 			r.report(idleFlag.at(r.subject(&k.Settings, k, setting), "kubelet %s has no setting %s, and ignores it.", MinorOf(version), quote(setting)).advise("It requires Kubernetes %s or newer.", since))
 		}

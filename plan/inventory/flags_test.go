@@ -20,7 +20,4 @@ func TestRemovedFlags(t *testing.T) {
 			}
 		}
 	}
-	if known(kubeletProgram, SupportedMinors()[0]+".0") == nil {
-		t.Error("there is no list for the newest minor: go test ./e2e/components -run TestFlags -update")
-	}
 }

@@ -35,7 +35,7 @@ func quote(s string) string { return strconv.Quote(shortened(s, 80)) }
 func quoted(s string) string { return `"` + s + `"` }
 
 var imageReference = matching(`^[a-z0-9]+([.-][a-z0-9]+)*(:[0-9]{1,5})?(/[a-z0-9]+([._-]+[a-z0-9]+)*)+(:[A-Za-z0-9_][A-Za-z0-9_.-]{0,127})?(@sha256:[0-9a-f]{64})?$`,
-	invalidText, "is not an image reference with a registry, like \"registry.k8s.io/pause:3.10.1\".", "For example, Docker's short name nginx is \"docker.io/library/nginx\".")
+	invalidText, "is not an image reference with a registry, like \"registry.k8s.io/pause:3.10.2\".", "For example, Docker's short name nginx is \"docker.io/library/nginx\".")
 
 var packageName = matching(`^[a-z0-9][a-z0-9+.-]+$`, invalidName, "is not the name of a Debian package.", "Write it like \"docker.io\": lower-case letters, digits, '+', '-' and '.'.")
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
@@ -30,6 +31,8 @@ type Options struct {
 	Files map[string]*hcl.File
 	// Availability adds warnings about single points of failure.
 	Availability bool
+	// Now is the time for warnings about the end of life of a version. The zero value omits them.
+	Now time.Time
 }
 
 // Load reads, decodes, completes and validates an inventory and the lock file beside it. It is the
@@ -41,6 +44,7 @@ func Load(path string, opts Options) (*Inventory, *Lock, hcl.Diagnostics) {
 	d := &decoder{
 		read:    opts.ReadFile,
 		files:   opts.Files,
+		now:     opts.Now,
 		src:     make(map[any]origin),
 		bad:     make(map[any]bool),
 		headers: make(map[any]hcl.Range),
@@ -64,16 +68,16 @@ func Load(path string, opts Options) (*Inventory, *Lock, hcl.Diagnostics) {
 	}
 
 	body := d.parse(path)
+	d.locked = d.lock(LockPath(path))
 	var inv *Inventory
 	if body != nil {
 		inv = d.inventory(path, body, opts)
 	}
-	lock := d.lock(LockPath(path))
 	d.finish(path)
 	if d.diags.HasErrors() {
 		return nil, nil, d.diags
 	}
-	return inv, lock, d.diags
+	return inv, d.locked, d.diags
 }
 
 // inventory decodes, completes and validates the file. The result is usable only if no error was

@@ -33,6 +33,14 @@ type Lock struct {
 	Steps map[string][]string
 }
 
+// pins reports whether the lock file lists a release of a GitHub project's minor version. l may be
+// nil.
+func (l *Lock) pins(project, minor string) bool {
+	return l != nil && slices.ContainsFunc(slices.Collect(maps.Keys(l.Artifacts)), func(location string) bool {
+		return strings.HasPrefix(location, "github.com/"+project+"/releases/download/v"+minor+".")
+	})
+}
+
 // lockHeader is the comment at the top of a lock file. Never change it: hosts record the digest of
 // the whole file, so a new header would make every existing lock file look outdated.
 const lockHeader = `# Written by kinstall apply; commit it.

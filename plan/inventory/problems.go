@@ -82,7 +82,7 @@ var (
 		"Write it like \"3\" or \"10%\".")
 	invalidVersion = newClass(hcl.DiagError, "Invalid version",
 		"A version is not three numbers with dots.",
-		"Write it like \"1.36.3\", in quotes and without a leading v.")
+		"Write it like \"1.37.3\", in quotes and without a leading v.")
 	unsupportedVersion = newClass(hcl.DiagError, "Unsupported version",
 		"This release of kinstall is not tested with that version, or two versions are incompatible.",
 		"See the table of versions in docs/reference/inventory.md.")
@@ -238,7 +238,7 @@ var (
 		"Remove access from the etcd block. The network's certificate then grants access only to the network's data.")
 	leakyEtcd = newClass(hcl.DiagWarning, "etcd roles can be bypassed",
 		"This version of etcd has known vulnerabilities that let a client bypass its role.",
-		"Use etcd "+defaultEtcd+" or a later patch.")
+		"Use etcd 3.6.14 or newer.")
 	noBackups = newClass(hcl.DiagWarning, "No etcd backups",
 		"Scheduled etcd snapshots are off. You can't restore the cluster's data if it is lost or deleted by mistake.",
 		"Remove enabled from the backup block, or take snapshots yourself, for example with `kinstall backup`.")

@@ -191,12 +191,14 @@ func referExpressions(out *bytes.Buffer) {
 }
 
 func referVersions(out *bytes.Buffer) {
-	out.WriteString("## Versions\n\n| Kubernetes | default etcd | supported etcd |\n|---|---|---|\n")
+	out.WriteString("## Versions\n\n| Kubernetes | end of life | default etcd | supported etcd | default containerd | oldest containerd | default pause |\n|---|---|---|---|---|---|---|\n")
 	for _, r := range releases() {
-		fmt.Fprintf(out, "| %s | %s | %s to %s |\n", r.minor, r.etcd, r.etcdMin, r.etcdMax)
+		fmt.Fprintf(out, "| %s | %s | %s | %s to %s | %s | %s | %s |\n", r.minor, r.endOfLife, r.etcd, r.etcdMin, r.etcdMax, r.containerd, r.containerdMin, r.pause)
 	}
-	fmt.Fprintf(out, "\nDefaults for all Kubernetes versions: containerd %s, runc %s, cri-dockerd %s, CNI plugins %s, `%s`, CoreDNS %s, flannel %s, kube-router %s.\n\n",
-		defaultContainerd, defaultRunc, defaultCRIDockerd, defaultCNI, defaultSandbox, defaultCoreDNS, defaultFlannel, defaultKubeRouter)
+	out.WriteString("\nThe next minor version gets the defaults of the first row. kinstall warns about that version, about pre-releases such as `1.38.0-rc.0`, and about versions past their end of life.\n" +
+		"\nIf the lock file lists a newer minor version of containerd than the default, the cluster keeps that minor version. A cluster without Kubernetes gets the defaults of the first row, and then keeps its minor versions of etcd and containerd.\n")
+	fmt.Fprintf(out, "\nDefaults for all Kubernetes versions: runc %s, cri-dockerd %s, CNI plugins %s, CoreDNS %s, flannel %s, kube-router %s.\n\n",
+		defaultRunc, defaultCRIDockerd, defaultCNI, defaultCoreDNS, defaultFlannel, defaultKubeRouter)
 }
 
 func referMessages() []byte {

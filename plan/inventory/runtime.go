@@ -1,6 +1,7 @@
 package inventory
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -29,7 +30,7 @@ type Runtime struct {
 	Version      string // the version of containerd or Docker, without v; "" installs Docker from Package
 	RuncVersion  string
 	CNIVersion   string // version of the CNI plugins
-	SandboxImage string // default registry.k8s.io/pause:3.10.1
+	SandboxImage string // the pause image
 	// CgroupDriver is the cgroup driver of both the runtime and the kubelet: CgroupSystemd (the
 	// default) or CgroupFS.
 	CgroupDriver string
@@ -58,7 +59,7 @@ func runtimeBlock() *block {
 		label: &label{name: "KIND", doc: "`containerd`: containerd from its upstream releases. `docker`: Docker Engine from the distribution's package or an upstream release; kubelets connect to it through cri-dockerd. See [Runtimes](../guides/runtimes.md).",
 			kind: choice(RuntimeKinds()...)},
 		example: `runtime "containerd" {
-  version = "2.4.2"
+  version = "2.3.8"
   settings = {
     plugins = {
       "io.containerd.cri.v1.runtime" = { max_container_log_line_size = 32768 }
@@ -75,7 +76,7 @@ func runtimeBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "version", clusterWide: true, kind: text("version", atLeast("containerd", "2.0.0", "Older versions use another configuration format.")),
-				labels: containerd, fallback: quoted(defaultContainerd),
+				labels: containerd, computed: "the [default for the Kubernetes version](inventory.md#versions)", example: `"2.3.8"`,
 				doc: "containerd's version, without a leading v."},
 			{name: "runc_version", clusterWide: true, kind: text("version", atLeast("runc", "1.1.0", "")), labels: containerd, fallback: quoted(defaultRunc),
 				doc: "runc's version, without a leading v."},
@@ -89,7 +90,7 @@ func runtimeBlock() *block {
 				doc: "Version of cri-dockerd, which connects kubelets to Docker, without a leading v."},
 			{name: "cni_version", clusterWide: true, kind: text("version", atLeast("CNI plugins", "1.0.0", "")), fallback: quoted(defaultCNI),
 				doc: "Version of the CNI plugins, without a leading v."},
-			{name: "sandbox_image", clusterWide: true, kind: text("image", imageReference), fallback: quoted(defaultSandbox),
+			{name: "sandbox_image", clusterWide: true, kind: text("image", imageReference), computed: "the [default for the Kubernetes version](inventory.md#versions)", example: `"registry.k8s.io/pause:3.10.2"`,
 				doc: "The pause image, which runs as the sandbox container of every pod."},
 			{name: "cgroup_driver", kind: choice(CgroupSystemd, CgroupFS), computed: "kubelet.settings.cgroupDriver, otherwise `\"systemd\"`",
 				doc:     "The cgroup driver of both the runtime and the kubelet.",
@@ -114,6 +115,11 @@ func runtimeBlock() *block {
 func (d *decoder) completeRuntime(inv *Inventory) {
 	rt := &inv.Runtime
 	rt.CgroupDriver = d.cgroupDriver(&inv.Kubelet, rt)
+	defaults := defaultsFor(inv.Cluster.Version, d.locked)
+	rt.SandboxImage = cmp.Or(rt.SandboxImage, "registry.k8s.io/pause:"+defaults.pause)
+	if rt.Kind == RuntimeContainerd {
+		rt.Version = cmp.Or(rt.Version, defaults.containerd)
+	}
 	if rt.Kind == RuntimeDocker && !d.isSet(&rt.Version) && !d.isSet(&rt.Package) {
 		rt.Package = "docker.io"
 	}

@@ -11,7 +11,7 @@
 # docs/reference/inventory.md describes every block and attribute.
 
 cluster "my-cluster" {
-  version = "1.36.3"
+  version = "1.37.3"
 
   # kubectl connects to master-1. If that machine is down, use another context:
   #

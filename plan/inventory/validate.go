@@ -28,6 +28,7 @@ func (d *decoder) validate(inv *Inventory, hosts []*hostDecl, pools []*poolDecl,
 	r.pools()
 	r.roles()
 	r.kubernetes()
+	r.versions()
 	r.etcd()
 	r.backup()
 	r.families()

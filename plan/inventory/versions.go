@@ -5,56 +5,25 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/hashicorp/hcl/v2"
 )
 
-var versionForm = regexp.MustCompile(`^(0|[1-9][0-9]{0,5})\.(0|[1-9][0-9]{0,5})\.(0|[1-9][0-9]{0,5})$`)
+var versionForm = regexp.MustCompile(`^(0|[1-9][0-9]{0,5})\.(0|[1-9][0-9]{0,5})\.(0|[1-9][0-9]{0,5})(-(alpha|beta|rc)\.(0|[1-9][0-9]{0,5}))?$`)
+
+// IsVersion reports whether s is a version such as "1.37.3" or "1.38.0-rc.0".
+func IsVersion(s string) bool { return versionForm.MatchString(s) }
 
 func versionText(s string) *problem {
 	if versionForm.MatchString(s) {
 		return nil
 	}
-	f := problemf(invalidVersion, "%s is not a version: expected three numbers with dots, like \"1.36.3\".", quote(s))
+	f := problemf(invalidVersion, "%s is not a version: expected three numbers with dots, like \"1.37.3\".", quote(s))
 	if rest := strings.TrimPrefix(s, "v"); rest != s && versionForm.MatchString(rest) {
 		f.advise("Remove the v: %q.", rest)
 	}
 	return f
-}
-
-// Default versions, which are the same for all Kubernetes minor versions.
-const (
-	defaultContainerd = "2.4.2"
-	defaultRunc       = "1.3.6" // older ones can hang in short probes
-	defaultCRIDockerd = "0.3.24"
-	defaultCNI        = "1.9.1"
-	defaultSandbox    = "registry.k8s.io/pause:3.10.1"
-	defaultCoreDNS    = "1.14.7"
-	defaultFlannel    = "0.28.4"
-	defaultKubeRouter = "2.11.1"
-	// defaultEtcd is the default unless a Kubernetes version has an older etcd client.
-	defaultEtcd = "3.6.16"
-)
-
-// release holds the data of one supported Kubernetes minor version.
-type release struct {
-	minor string
-	// patch is a release that is known to exist. Hints suggest it for an upgrade through this minor
-	// version.
-	patch string
-	// etcd is the default version. The supported range is from etcdMin to any patch of the minor
-	// version etcdMax.
-	etcd, etcdMin, etcdMax string
-}
-
-// releases returns the supported minor versions, newest first. The etcd versions come from
-// kubeadm's SupportedEtcdVersion and MinExternalEtcdVersion. Kubernetes 1.33 is the last minor
-// version whose client is built for etcd 3.5.
-func releases() []release {
-	return []release{
-		{minor: "1.36", patch: "1.36.3", etcd: defaultEtcd, etcdMin: "3.5.24", etcdMax: "3.6"},
-		{minor: "1.35", patch: "1.35.4", etcd: defaultEtcd, etcdMin: "3.5.24", etcdMax: "3.6"},
-		{minor: "1.34", patch: "1.34.4", etcd: defaultEtcd, etcdMin: "3.5.24", etcdMax: "3.6"},
-		{minor: "1.33", patch: "1.33.13", etcd: "3.5.26", etcdMin: "3.5.21", etcdMax: "3.6"},
-	}
 }
 
 // EtcdKeepsRoles reports whether a version of etcd fully enforces roles. Before 3.6.14, clients can
@@ -62,33 +31,9 @@ func releases() []release {
 // and watches (GHSA-xg4h-6gfc-h4m8). In 3.5, a client that fills the database bypasses all roles.
 func EtcdKeepsRoles(version string) bool { return CompareVersions(version, "3.6.14") >= 0 }
 
-// SupportedMinors are the Kubernetes minors an inventory may name, newest first.
-func SupportedMinors() []string {
-	var minors []string
-	for _, r := range releases() {
-		minors = append(minors, r.minor)
-	}
-	return minors
-}
-
-func releaseOf(version string) (release, bool) {
-	for _, r := range releases() {
-		if MinorOf(version) == r.minor {
-			return r, true
-		}
-	}
-	return release{}, false
-}
-
-// PatchOf returns a known release of a minor version such as "1.35", or "" if that version is
-// unsupported.
-func PatchOf(minor string) string {
-	r, _ := releaseOf(minor + ".0")
-	return r.patch
-}
-
-// MinorOf cuts "1.36.3" to "1.36".
+// MinorOf cuts "1.38.3" or "1.38.0-rc.0" to "1.38".
 func MinorOf(version string) string {
+	version, _, _ = strings.Cut(version, "-")
 	return version[:max(0, strings.LastIndexByte(version, '.'))]
 }
 
@@ -96,28 +41,23 @@ func MinorOf(version string) string {
 // 1.36.0, and -1 in reverse.
 func MinorsBetween(from, to string) int { return versionNumbers(to)[1] - versionNumbers(from)[1] }
 
-// CompareVersions orders two versions, as cmp.Compare does.
+// CompareVersions orders two versions, as cmp.Compare does. A pre-release is older than its release.
 func CompareVersions(a, b string) int {
 	first, second := versionNumbers(a), versionNumbers(b)
 	return slices.Compare(first[:], second[:])
 }
 
-// versionNumbers returns major, minor and patch. A missing or invalid part is zero.
-func versionNumbers(version string) (numbers [3]int) {
-	for i, part := range strings.SplitN(version, ".", len(numbers)) {
+// versionNumbers returns major, minor and patch, and then the stage and number of a pre-release.
+// The stages are negative. A missing or invalid part is zero.
+func versionNumbers(version string) (numbers [5]int) {
+	version, suffix, _ := strings.Cut(version, "-")
+	for i, part := range strings.SplitN(version, ".", 3) {
 		numbers[i], _ = strconv.Atoi(part)
 	}
+	stage, number, _ := strings.Cut(suffix, ".")
+	numbers[3] = map[string]int{"alpha": -3, "beta": -2, "rc": -1}[stage]
+	numbers[4], _ = strconv.Atoi(number)
 	return numbers
-}
-
-// EtcdBefore returns the oldest version from which etcd can be upgraded to minor, or "" if any
-// patch works. An upgrade to 3.6 from an older patch can bring back removed members
-// (https://etcd.io/blog/2025/zombie_members_upgrade/).
-func EtcdBefore(minor string) string {
-	if minor == "3.6" {
-		return "3.5.26"
-	}
-	return ""
 }
 
 func kubernetesVersion(s string) *problem {
@@ -133,9 +73,41 @@ func kubernetesVersion(s string) *problem {
 	if _, ok := releaseOf(s); !ok {
 		minors := SupportedMinors()
 		return problemf(unsupportedVersion, "Kubernetes %s is not supported: expected a patch release of %s.", s, strings.Join(minors, ", ")).
-			advise("Choose a supported minor version, like %q.", minors[0]+".0")
+			advise("Choose a supported minor version, like %q.", PatchOf(minors[0]))
 	}
 	return nil
+}
+
+var (
+	untestedVersion = newClass(hcl.DiagWarning, "Untested Kubernetes version",
+		"The version is a pre-release, or belongs to the minor version after the newest one that this release of kinstall knows.",
+		"Test the version on another cluster first.")
+	endOfLife = newClass(hcl.DiagWarning, "Kubernetes version is past its end of life",
+		"The Kubernetes project publishes no more security fixes for this minor version.",
+		"Upgrade the cluster, one minor version at a time.")
+)
+
+// versions checks that the Kubernetes version is tested and maintained, and that it supports the
+// version of containerd.
+func (r *rules) versions() {
+	cluster, rt := &r.inv.Cluster, &r.inv.Runtime
+	release, ok := releaseOf(cluster.Version)
+	if !ok || !r.good(&cluster.Version) {
+		return
+	}
+	at := r.subject(&cluster.Version, cluster)
+	switch {
+	case release.minor != MinorOf(cluster.Version):
+		r.report(untestedVersion.at(at, "This release of kinstall knows Kubernetes up to %s. It installs %s with the defaults of %[1]s, and can't check flags, feature gates or admission plugins.", release.minor, cluster.Version))
+	case strings.Contains(cluster.Version, "-"):
+		r.report(untestedVersion.at(at, "Kubernetes %s is a pre-release.", cluster.Version).advise("Use a release, like %q.", release.patch))
+	case r.now.UTC().Format(time.DateOnly) > release.endOfLife:
+		r.report(endOfLife.at(at, "Kubernetes %s reached its end of life on %s, and gets no more security fixes.", release.minor, release.endOfLife))
+	}
+	if rt.Kind == RuntimeContainerd && r.good(&rt.Version) && CompareVersions(MinorOf(rt.Version), release.containerdMin) < 0 {
+		r.report(unsupportedVersion.at(r.subject(&rt.Version, rt), "containerd %s is not compatible with Kubernetes %s: expected %s or newer.", rt.Version, cluster.Version, release.containerdMin).
+			advise("Remove the attribute to use the default, or choose a newer version, like %q.", release.containerd))
+	}
 }
 
 // etcdFits checks that two well-formed versions of etcd and Kubernetes are compatible.

@@ -232,11 +232,11 @@ func (s *scanner) summarize(contents *resource.SnapshotContents) {
 // newer compares a version such as "1.36.2" with a tag such as "v1.36.3", and returns the newer
 // version. It ignores a tag that has another format.
 func newer(version, tag string) string {
-	var major, minor, patch uint16
-	if _, err := fmt.Sscanf(tag, "v%d.%d.%d", &major, &minor, &patch); err != nil {
-		return version
+	found, tagged := strings.CutPrefix(tag, "v")
+	if !inventory.IsVersion(found) {
+		found, _, _ = strings.Cut(strings.ReplaceAll(found, "+", "-"), "-") // a vendor's suffix
 	}
-	if found := fmt.Sprintf("%d.%d.%d", major, minor, patch); version == "" || inventory.CompareVersions(found, version) > 0 {
+	if tagged && inventory.IsVersion(found) && (version == "" || inventory.CompareVersions(found, version) > 0) {
 		return found
 	}
 	return version

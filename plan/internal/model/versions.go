@@ -2,7 +2,6 @@ package model
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -60,15 +59,11 @@ func (p *Index) Versions(o Observed, of Versioned) []HostVersion {
 	return all
 }
 
-// ReleaseForm matches versions of the form MAJOR.MINOR.PATCH. kinstall can compare only such
+// AsRelease returns a version without its leading "v", or "" if kinstall can't compare it with other
 // versions.
-var ReleaseForm = regexp.MustCompile(`^[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}$`)
-
-// AsRelease returns a version without its leading "v", or "" if the version does not match
-// ReleaseForm.
 func AsRelease(version string) string {
 	version = strings.TrimPrefix(version, "v")
-	if !ReleaseForm.MatchString(version) {
+	if !inventory.IsVersion(version) {
 		return ""
 	}
 	return version

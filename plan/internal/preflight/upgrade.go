@@ -136,8 +136,8 @@ func CheckEtcdVersions(p *model.Index, o model.Observed) []model.Problem {
 			problems = append(problems, model.Problem{Host: group.Place(), Summary: what + ": no minor version may be skipped",
 				Hint: fmt.Sprintf("set `version` in the etcd block to the newest patch of %s and apply, then upgrade to %s", nextMinor(group.Version), target)})
 		case distance == 1 && first != "" && inventory.CompareVersions(group.Version, first) < 0:
-			problems = append(problems, model.Problem{Host: group.Place(), Summary: what + fmt.Sprintf(": members that were removed long ago may reappear, unless etcd is first upgraded to %s or newer", first),
-				Hint: fmt.Sprintf("set %s in the etcd block and apply, then upgrade to %s; see https://etcd.io/blog/2025/zombie_members_upgrade/", setVersion(first), target)})
+			problems = append(problems, model.Problem{Host: group.Place(), Summary: what + fmt.Sprintf(": etcd must first be upgraded to %s or newer", first),
+				Hint: fmt.Sprintf("set %s in the etcd block and apply, then upgrade to %s; see https://etcd.io/docs/v%s/upgrades/", setVersion(first), target, inventory.MinorOf(target))})
 		}
 	}
 	return problems
