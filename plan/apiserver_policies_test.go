@@ -180,7 +180,7 @@ func TestFeatureGates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := compile(t, loadText(t, strings.Replace(string(text), "version = \"1.36.3\"", "version = \"1.36.3\"\n  feature_gates = { AllBeta = false, AllAlpha = true }", 1)+
+	p := compile(t, loadText(t, strings.Replace(string(text), "version = \"1.37.3\"", "version = \"1.37.3\"\n  feature_gates = { AllBeta = false, AllAlpha = true }", 1)+
 		"kubelet {\n  settings = { featureGates = { AllBeta = true } }\n}\nscheduler {\n  args = { feature-gates = \"AllBeta=true,NodeSwap=false\" }\n}\n"))
 	seen := renderedOn(p, "solo").seen(t)
 	for program, want := range map[string]string{

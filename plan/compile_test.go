@@ -71,7 +71,7 @@ func load(t testing.TB, name string) *inventory.Inventory {
 
 // networks returns the pod networks that no golden case uses.
 func networks() map[string]inventory.Network {
-	const version = "0.28.4"
+	const version = "0.28.11"
 	return map[string]inventory.Network{
 		"flannel-etcd":       {Kind: inventory.NetworkFlannel, Backend: inventory.FlannelVXLAN, Store: inventory.StoreEtcd, Version: version, MTU: 1450},
 		"flannel-kubernetes": {Kind: inventory.NetworkFlannel, Backend: inventory.FlannelHostGW, Store: inventory.StoreKubernetes, Version: version},
@@ -481,7 +481,7 @@ func TestCompileReportsAllErrors(t *testing.T) {
 	inv.Artifacts.Images = map[string]string{"registry.example/app:1": "/images/app.tar", inv.Runtime.SandboxImage: "/images/mine.tar"}
 	inv.Hosts[0].PodSubnet = inv.Cluster.ServiceCIDR
 	found := digests(inv)
-	delete(found, "dl.k8s.io/release/v1.36.3/bin/linux/amd64/kubelet")
+	delete(found, "dl.k8s.io/release/v1.37.3/bin/linux/amd64/kubelet")
 	delete(found, "/images/app.tar")
 	p, diags := Compile(inv, ProposeLock(inv, inventory.Lock{}, found), nil, noAuthorities{}, operatorFiles(inv))
 	if p != nil {
@@ -492,9 +492,9 @@ func TestCompileReportsAllErrors(t *testing.T) {
 		summaries = append(summaries, d.Summary+": "+d.Detail)
 	}
 	want := []string{
-		`Unknown digest: The SHA-256 of kubelet 1.36.3 (dl.k8s.io/release/v1.36.3/bin/linux/amd64/kubelet) is unknown; pin it in artifacts.sha256 as "kubelet".`,
+		`Unknown digest: The SHA-256 of kubelet 1.37.3 (dl.k8s.io/release/v1.37.3/bin/linux/amd64/kubelet) is unknown; pin it in artifacts.sha256 as "kubelet".`,
 		`Unknown digest: The SHA-256 of registry.example/app:1 (/images/app.tar) is unknown; pin it in artifacts.sha256 as "image/registry.example/app:1".`,
-		`Image named twice: artifacts.images has an archive for "registry.k8s.io/pause:3.10.1", which kinstall imports itself; put that archive into a mirror (artifacts.source) at registry.k8s.io/pause/3.10.1.tar.`,
+		`Image named twice: artifacts.images has an archive for "registry.k8s.io/pause:3.10.2", which kinstall imports itself; put that archive into a mirror (artifacts.source) at registry.k8s.io/pause/3.10.2.tar.`,
 		`Pod subnets can't be allocated: pod_subnet 10.96.0.0/12 of host "shaolin" is not part of cluster.pod_cidr 10.244.0.0/16.`,
 	}
 	if diff := cmp.Diff(want, summaries); diff != "" {

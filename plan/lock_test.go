@@ -200,7 +200,7 @@ func TestAllocatedSubnetsAreStable(t *testing.T) {
 
 func TestProposeLock(t *testing.T) {
 	inv := load(t, "lab")
-	kubelet := "dl.k8s.io/release/v1.36.3/bin/linux/amd64/kubelet"
+	kubelet := "dl.k8s.io/release/v1.37.3/bin/linux/amd64/kubelet"
 	runc := "github.com/opencontainers/runc/releases/download/v1.1.5/runc.amd64"
 	found := digests(inv)
 	pin, kept := strings.Repeat("a", 64), strings.Repeat("b", 64)

@@ -30,19 +30,19 @@ func TestReleases(t *testing.T) {
 		}
 		got = append(got, line)
 	}
-	const k8s, gh = "dl.k8s.io/release/v1.36.3/bin/linux/amd64/", "github.com/"
+	const k8s, gh = "dl.k8s.io/release/v1.37.3/bin/linux/amd64/", "github.com/"
 	want := []string{
-		"etcd 3.6.16 " + gh + "etcd-io/etcd/releases/download/v3.6.16/etcd-v3.6.16-linux-amd64.tar.gz list " + gh + "etcd-io/etcd/releases/download/v3.6.16/SHA256SUMS",
-		"containerd 2.4.2 " + gh + "containerd/containerd/releases/download/v2.4.2/containerd-2.4.2-linux-amd64.tar.gz list " + gh + "containerd/containerd/releases/download/v2.4.2/containerd-2.4.2-linux-amd64.tar.gz.sha256sum",
+		"etcd 3.7.5 " + gh + "etcd-io/etcd/releases/download/v3.7.5/etcd-v3.7.5-linux-amd64.tar.gz list " + gh + "etcd-io/etcd/releases/download/v3.7.5/SHA256SUMS",
+		"containerd 2.3.8 " + gh + "containerd/containerd/releases/download/v2.3.8/containerd-2.3.8-linux-amd64.tar.gz list " + gh + "containerd/containerd/releases/download/v2.3.8/containerd-2.3.8-linux-amd64.tar.gz.sha256sum",
 		"runc 1.1.5 " + gh + "opencontainers/runc/releases/download/v1.1.5/runc.amd64 list " + gh + "opencontainers/runc/releases/download/v1.1.5/runc.sha256sum",
 		"cni-plugins 1.9.1 " + gh + "containernetworking/plugins/releases/download/v1.9.1/cni-plugins-linux-amd64-v1.9.1.tgz list " + gh + "containernetworking/plugins/releases/download/v1.9.1/cni-plugins-linux-amd64-v1.9.1.tgz.sha256",
-		"kubelet 1.36.3 " + k8s + "kubelet bare " + k8s + "kubelet.sha256",
-		"kube-proxy 1.36.3 " + k8s + "kube-proxy bare " + k8s + "kube-proxy.sha256",
-		"image/kube-apiserver 1.36.3 " + k8s + "kube-apiserver.tar bare " + k8s + "kube-apiserver.tar.sha256 as registry.k8s.io/kube-apiserver:v1.36.3",
-		"image/kube-controller-manager 1.36.3 " + k8s + "kube-controller-manager.tar bare " + k8s + "kube-controller-manager.tar.sha256 as registry.k8s.io/kube-controller-manager:v1.36.3",
-		"image/kube-scheduler 1.36.3 " + k8s + "kube-scheduler.tar bare " + k8s + "kube-scheduler.tar.sha256 as registry.k8s.io/kube-scheduler:v1.36.3",
-		"image/pause 3.10.1 registry.k8s.io/pause/3.10.1.tar as registry.k8s.io/pause:3.10.1",
-		"image/coredns 1.14.7 registry.k8s.io/coredns/coredns/v1.14.7.tar as registry.k8s.io/coredns/coredns:v1.14.7",
+		"kubelet 1.37.3 " + k8s + "kubelet bare " + k8s + "kubelet.sha256",
+		"kube-proxy 1.37.3 " + k8s + "kube-proxy bare " + k8s + "kube-proxy.sha256",
+		"image/kube-apiserver 1.37.3 " + k8s + "kube-apiserver.tar bare " + k8s + "kube-apiserver.tar.sha256 as registry.k8s.io/kube-apiserver:v1.37.3",
+		"image/kube-controller-manager 1.37.3 " + k8s + "kube-controller-manager.tar bare " + k8s + "kube-controller-manager.tar.sha256 as registry.k8s.io/kube-controller-manager:v1.37.3",
+		"image/kube-scheduler 1.37.3 " + k8s + "kube-scheduler.tar bare " + k8s + "kube-scheduler.tar.sha256 as registry.k8s.io/kube-scheduler:v1.37.3",
+		"image/pause 3.10.2 registry.k8s.io/pause/3.10.2.tar as registry.k8s.io/pause:3.10.2",
+		"image/coredns 1.15.0 registry.k8s.io/coredns/coredns/v1.15.0.tar as registry.k8s.io/coredns/coredns:v1.15.0",
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
@@ -68,15 +68,15 @@ func TestReleasesOfTwoArchitectures(t *testing.T) {
 			got = append(got, r.PinName()+" "+r.Location)
 		}
 	}
-	const k8s, gh = "dl.k8s.io/release/v1.36.3/bin/linux/arm64/", "github.com/"
+	const k8s, gh = "dl.k8s.io/release/v1.37.3/bin/linux/arm64/", "github.com/"
 	want := []string{
-		"containerd-arm64 " + gh + "containerd/containerd/releases/download/v2.4.2/containerd-2.4.2-linux-arm64.tar.gz",
+		"containerd-arm64 " + gh + "containerd/containerd/releases/download/v2.3.8/containerd-2.3.8-linux-arm64.tar.gz",
 		"runc-arm64 " + gh + "opencontainers/runc/releases/download/v1.1.5/runc.arm64",
 		"cni-plugins-arm64 " + gh + "containernetworking/plugins/releases/download/v1.9.1/cni-plugins-linux-arm64-v1.9.1.tgz",
 		"kubelet-arm64 " + k8s + "kubelet",
 		"kube-proxy-arm64 " + k8s + "kube-proxy",
-		"image/pause-arm64 registry.k8s.io/pause/3.10.1-arm64.tar",
-		"image/coredns-arm64 registry.k8s.io/coredns/coredns/v1.14.7-arm64.tar",
+		"image/pause-arm64 registry.k8s.io/pause/3.10.2-arm64.tar",
+		"image/coredns-arm64 registry.k8s.io/coredns/coredns/v1.15.0-arm64.tar",
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)

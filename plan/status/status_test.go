@@ -38,10 +38,10 @@ var stories = []struct {
 	first  string
 	golden bool
 }{
-	{"healthy", func(*world) {}, "healthy: cluster production, Kubernetes 1.36.3, 7 hosts, 2026-12-21 09:26:53 UTC", true},
+	{"healthy", func(*world) {}, "healthy: cluster production, Kubernetes 1.37.3, 7 hosts, 2026-12-21 09:26:53 UTC", true},
 	{"idle policies", func(w *world) {
 		w.put(plan.Cluster, fact.KindNetworkPolicies, "", fact.NetworkPolicies{Count: 3, Namespaces: []string{"pay", "shop"}})
-	}, "healthy: cluster production, Kubernetes 1.36.3, 7 hosts, 2026-12-21 09:26:53 UTC", true},
+	}, "healthy: cluster production, Kubernetes 1.37.3, 7 hosts, 2026-12-21 09:26:53 UTC", true},
 	{"a member is down", func(w *world) {
 		w.members.Members[1].Healthy = false
 		w.unit("master-2", "etcd.service", fact.Unit{LoadState: "loaded", ActiveState: "failed", UnitFileState: "enabled", Result: "exit-code", ExecMainCode: 1, ExecMainStatus: 2})

@@ -1,5 +1,5 @@
 cluster "production" {
-  version           = "1.36.3"
+  version           = "1.37.3"
   endpoint          = "api.k8s.example.com:8443"
   pod_cidr          = "10.244.0.0/16"
   pod_subnet_size   = 24
@@ -22,7 +22,7 @@ ssh {
 }
 
 etcd {
-  version  = "3.6.16"
+  version  = "3.7.5"
   data_dir = "/var/lib/etcd"
 }
 
@@ -37,10 +37,10 @@ network "routes" {
 }
 
 runtime "containerd" {
-  version       = "2.4.2"
-  runc_version  = "1.3.6"
+  version       = "2.3.8"
+  runc_version  = "1.5.4"
   cni_version   = "1.9.1"
-  sandbox_image = "registry.k8s.io/pause:3.10.1"
+  sandbox_image = "registry.k8s.io/pause:3.10.2"
   cgroup_driver = "systemd"
 }
 
@@ -89,7 +89,7 @@ metrics {
 
 dns {
   kind    = "coredns"
-  version = "1.14.7"
+  version = "1.15.0"
   nodes   = false
 }
 

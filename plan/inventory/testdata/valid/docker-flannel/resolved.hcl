@@ -19,7 +19,7 @@ ssh {
 }
 
 etcd {
-  version  = "3.6.16"
+  version  = "3.7.5"
   data_dir = "/var/lib/etcd"
   access   = "roles"
 }
@@ -35,14 +35,14 @@ network "flannel" {
   mtu     = 1450
   backend = "vxlan"
   store   = "etcd"
-  version = "0.28.4"
+  version = "0.28.11"
 }
 
 runtime "docker" {
   package             = "docker.io"
   cri_dockerd_version = "0.3.24"
   cni_version         = "1.9.1"
-  sandbox_image       = "registry.k8s.io/pause:3.10.1"
+  sandbox_image       = "registry.k8s.io/pause:3.10.2"
   cgroup_driver       = "systemd"
   log_max_size        = "10m"
   log_max_file        = 3
@@ -73,7 +73,7 @@ metrics {
 
 dns {
   kind    = "coredns"
-  version = "1.14.7"
+  version = "1.15.0"
   nodes   = false
 }
 

@@ -36,7 +36,7 @@ runtime "docker" {
   package             = "docker-ce"
   cri_dockerd_version = "0.3.24"
   cni_version         = "1.9.1"
-  sandbox_image       = "registry.k8s.io/pause:3.10.1"
+  sandbox_image       = "registry.k8s.io/pause:3.10.2"
   cgroup_driver       = "systemd"
   log_max_size        = "50m"
   log_max_file        = 3
@@ -91,7 +91,7 @@ metrics {
 
 dns {
   kind    = "coredns"
-  version = "1.14.7"
+  version = "1.15.0"
   nodes   = false
 }
 

@@ -21,7 +21,7 @@ ssh {
 }
 
 etcd {
-  version  = "3.6.16"
+  version  = "3.6.18"
   data_dir = "/var/lib/etcd"
   access   = "roles"
 }
@@ -37,14 +37,14 @@ network "flannel" {
   mtu     = 1450
   backend = "vxlan"
   store   = "etcd"
-  version = "0.28.4"
+  version = "0.28.11"
 }
 
 runtime "containerd" {
-  version       = "2.4.2"
-  runc_version  = "1.3.6"
+  version       = "2.4.3"
+  runc_version  = "1.5.4"
   cni_version   = "1.9.1"
-  sandbox_image = "registry.k8s.io/pause:3.10.1"
+  sandbox_image = "registry.k8s.io/pause:3.10.2"
   cgroup_driver = "systemd"
 }
 
@@ -80,7 +80,7 @@ metrics {
 
 dns {
   kind    = "coredns"
-  version = "1.14.7"
+  version = "1.15.0"
   nodes   = false
 }
 

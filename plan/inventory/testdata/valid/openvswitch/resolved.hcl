@@ -40,7 +40,7 @@ runtime "docker" {
   package             = "docker.io"
   cri_dockerd_version = "0.3.24"
   cni_version         = "1.9.1"
-  sandbox_image       = "registry.k8s.io/pause:3.10.1"
+  sandbox_image       = "registry.k8s.io/pause:3.10.2"
   cgroup_driver       = "systemd"
   log_max_size        = "10m"
   log_max_file        = 3
@@ -71,7 +71,7 @@ metrics {
 
 dns {
   kind    = "coredns"
-  version = "1.14.7"
+  version = "1.15.0"
   nodes   = false
 }
 

@@ -21,7 +21,7 @@ ssh {
 }
 
 etcd {
-  version  = "3.6.16"
+  version  = "3.6.18"
   data_dir = "/var/lib/etcd"
 }
 
@@ -36,10 +36,10 @@ network "routes" {
 }
 
 runtime "containerd" {
-  version       = "2.4.2"
-  runc_version  = "1.3.6"
+  version       = "2.4.3"
+  runc_version  = "1.5.4"
   cni_version   = "1.9.1"
-  sandbox_image = "registry.k8s.io/pause:3.10.1"
+  sandbox_image = "registry.k8s.io/pause:3.10.2"
   cgroup_driver = "cgroupfs"
 
   proxy {
@@ -87,7 +87,7 @@ metrics {
 
 dns {
   kind    = "coredns"
-  version = "1.14.7"
+  version = "1.15.0"
   nodes   = false
 }
 
