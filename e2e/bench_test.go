@@ -36,6 +36,7 @@ func TestBenchmarkInstall(t *testing.T) {
 	busy := processorTime(t)
 	first := w.apply(t, "-json")
 	ours, ourWork := first.elapsed, busy()
+	t.Logf("kinstall from bare machines: %s", timeline(t, first))
 	noop := w.apply(t)
 	report := lastReport(t, w.apply(t, "-json").stdout)
 
@@ -81,6 +82,7 @@ func TestBenchmarkInstall(t *testing.T) {
 	busy = processorTime(t)
 	prepared := w.apply(t, "-json")
 	compare("binaries and images in place", prepared.elapsed, busy())
+	t.Logf("kinstall with binaries and images in place: %s", timeline(t, prepared))
 	if strings.Contains(prepared.stdout, `"uploading `) {
 		t.Errorf("kinstall uploaded files that were in place:\n%s", prepared.stdout)
 	}
