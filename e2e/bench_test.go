@@ -55,7 +55,7 @@ func TestBenchmarkInstall(t *testing.T) {
 	total := theirs[0] + theirs[1] + theirs[2]
 	begin := time.Now()
 	eventually(t, 5*time.Minute, "kubeadm's nodes are Ready", func() string {
-		out := w.ssh(t, "shaolin", "kubectl --kubeconfig /etc/kubernetes/admin.conf get nodes --no-headers")
+		out := w.ssh(t, "shaolin", "kubectl --kubeconfig /etc/kubernetes/admin.conf get nodes --no-headers 2>&1 || true")
 		if strings.Count(out, " Ready") == 3 {
 			return ""
 		}
@@ -242,6 +242,9 @@ kind: KubeletConfiguration
 cgroupDriver: cgroupfs
 failCgroupV1: false
 failSwapOn: false
+# The machines share the host's disk, see testdata/sandbox-nodes.hcl.
+evictionHard: {imagefs.available: "0%%", memory.available: 100Mi, nodefs.available: "0%%", nodefs.inodesFree: "0%%"}
+imageGCHighThresholdPercent: 100
 `
 )
 
