@@ -16,6 +16,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"text/template"
 	"text/template/parse"
 )
@@ -26,8 +27,12 @@ var files embed.FS
 // Set is every template, parsed. It is safe for concurrent use.
 type Set struct{ parsed *template.Template }
 
-// New parses the embedded templates.
-func New() *Set {
+// New returns the embedded templates. They are parsed once, and all callers share the result.
+func New() *Set { return shared() }
+
+var shared = sync.OnceValue(parseAll)
+
+func parseAll() *Set {
 	root := template.New("").Option("missingkey=error").Funcs(template.FuncMap{
 		"base":    path.Base,
 		"dict":    dict,
