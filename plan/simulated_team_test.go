@@ -32,9 +32,11 @@ import (
 func TestSimulatedTeam(t *testing.T) {
 	seeded(t)
 	unlessSaid(t, "rapid.checks", "15")
-	outcomes := map[string]int{}
+	collectLess(t)
+	outcomes, inventories, firstKey := map[string]int{}, map[string]*inventory.Inventory{}, t.TempDir()
 	rapid.Check(t, func(rt *rapid.T) {
 		m := &team{t: rt, tb: t, w: newWorld(t, testCA{}), masters: rapid.SampledFrom([]int{1, 3}).Draw(rt, "control-plane nodes"), retired: map[string]bool{}, outcomes: outcomes}
+		m.inventories, m.plans, m.firstKey = inventories, map[string]*Plan{}, firstKey
 		m.w.clock, m.w.intercept = time.Now(), m.carryOut
 		m.dirs = [2]*workstation{{pki: filepath.Join(t.TempDir(), "pki")}, {pki: filepath.Join(t.TempDir(), "pki")}}
 		if !m.run("apply", m.dirs[0], m.compile(m.dirs[0], ""), false) {
@@ -77,6 +79,12 @@ type team struct {
 	masters int
 	dirs    [2]*workstation
 
+	// Loading, compiling and generating RSA keys would take most of the test's time.
+	inventories map[string]*inventory.Inventory // by text; shared by all sequences
+	plans       map[string]*Plan                // by the inventory's key and the content of the pki directory
+	firstKey    string                          // a directory with the service account key of all installations
+
+	dir      *workstation               // the directory of the running command
 	store    *pki.Store                 // the pki directory of the running command
 	restores *resource.SnapshotContents // the backup of the running restore
 	stored   []resource.StorageKey      // the keys that the Secrets in etcd are encrypted with
@@ -100,6 +108,9 @@ func (m *team) inventory(d *workstation) *inventory.Inventory {
 	if d.key != "" {
 		text += fmt.Sprintf("encryption {\n  key = %q\n}\n", d.key)
 	}
+	if inv := m.inventories[text]; inv != nil {
+		return inv
+	}
 	inv, _, diags := inventory.Load("/inventories/model.hcl", inventory.Options{HomeDir: "/home/user", ReadFile: func(path string) ([]byte, error) {
 		if strings.HasSuffix(path, ".lock.hcl") {
 			return nil, fs.ErrNotExist
@@ -109,6 +120,7 @@ func (m *team) inventory(d *workstation) *inventory.Inventory {
 	if diags.HasErrors() {
 		m.t.Fatal(diags)
 	}
+	m.inventories[text] = inv
 	return inv
 }
 
@@ -116,13 +128,42 @@ func (m *team) inventory(d *workstation) *inventory.Inventory {
 // The parameter advance names the CA to rotate, or is "".
 func (m *team) compile(d *workstation, advance string) *Plan {
 	inv := m.inventory(d)
-	var err error
-	m.store, err = pki.Open(d.pki, pki.Options{})
-	m.must(err)
+	m.open(d)
 	if advance != "" {
 		m.must(m.store.Advance(NewAuthority(inv, advance)))
+		return compileWith(m.tb, inv, m.store)
 	}
-	return compileWith(m.tb, inv, m.store)
+	// Compile is pure, so the same inputs give the same plan.
+	inputs := d.key
+	files, _ := filepath.Glob(filepath.Join(d.pki, "*"))
+	for _, file := range files {
+		content, _ := os.ReadFile(file) // a subdirectory has no content; the store does not read it
+		inputs += "\n" + filepath.Base(file) + " " + resource.SHA256(content)
+	}
+	if m.plans[inputs] == nil {
+		m.plans[inputs] = compileWith(m.tb, inv, m.store)
+	}
+	return m.plans[inputs]
+}
+
+func (m *team) open(d *workstation) {
+	store, err := pki.Open(d.pki, pki.Options{})
+	m.must(err)
+	m.dir, m.store = d, store
+}
+
+// createFirstKey gives an installation the service account key that the first sequence has created.
+// Keys that are created later in a sequence are always new.
+func (m *team) createFirstKey(a resource.Authority) {
+	m.must(os.Chmod(m.firstKey, 0o700))
+	store, err := pki.Open(m.firstKey, pki.Options{})
+	m.must(err)
+	if !store.Exists(a.Name) {
+		m.must(store.Create(a))
+	}
+	m.must(os.MkdirAll(m.dir.pki, 0o700))
+	m.copyFiles(m.firstKey, m.dir.pki)
+	m.open(m.dir)
 }
 
 func (m *team) diff(p *Plan) *Delta {
@@ -220,10 +261,14 @@ func (m *team) copy(to *workstation) {
 
 func (m *team) copyPKI(from, to *workstation) {
 	m.must(errors.Join(os.RemoveAll(to.pki), os.Mkdir(to.pki, 0o700)))
-	files, _ := filepath.Glob(filepath.Join(from.pki, "*.*"))
+	m.copyFiles(from.pki, to.pki)
+}
+
+func (m *team) copyFiles(from, to string) {
+	files, _ := filepath.Glob(filepath.Join(from, "*.*"))
 	for _, file := range files {
 		content, err := os.ReadFile(file)
-		m.must(errors.Join(err, os.WriteFile(filepath.Join(to.pki, filepath.Base(file)), content, 0o600)))
+		m.must(errors.Join(err, os.WriteFile(filepath.Join(to, filepath.Base(file)), content, 0o600)))
 	}
 }
 
@@ -340,9 +385,12 @@ func (m *team) carryOut(host string, item Item) (fact.Record, bool) {
 	}
 	switch r := item.Step.Resource.(type) {
 	case resource.Authority:
-		if r.Stage != "" {
+		switch installing := m.current == nil; {
+		case r.Stage != "":
 			m.must(m.store.Save(r.Name))
-		} else {
+		case installing && r.Name == layout.AuthorityServiceAccount:
+			m.createFirstKey(r)
+		default:
 			m.must(m.store.Create(r))
 		}
 	case resource.EncryptionKey:

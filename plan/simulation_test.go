@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"maps"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"sort"
 	"strings"
@@ -269,6 +270,13 @@ func seeded(t *testing.T) {
 	unlessSaid(t, "rapid.seed", "1")
 }
 
+// collectLess makes garbage collections rarer during one test. A simulation allocates a lot and
+// keeps little, so by default the collector would run every few megabytes.
+func collectLess(t *testing.T) {
+	before := debug.SetGCPercent(800)
+	t.Cleanup(func() { debug.SetGCPercent(before) })
+}
+
 // unlessSaid sets a flag for one test, unless it was given on the command line.
 func unlessSaid(t *testing.T, name, value string) {
 	t.Helper()
@@ -289,6 +297,7 @@ func unlessSaid(t *testing.T, name, value string) {
 //   - No change is recorded in a state file before it has passed a health check.
 //   - In the end, the hosts match the inventory, or the change is rolled back.
 func TestSimulation(t *testing.T) {
+	collectLess(t)
 	seeded(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		a := modelCA()
@@ -342,6 +351,7 @@ func TestSimulation(t *testing.T) {
 // A single apply installs each example inventory completely, in whatever valid order its steps run.
 // The end-to-end tests check the same on real machines.
 func TestSimulatedExamples(t *testing.T) {
+	collectLess(t)
 	seeded(t)
 	// Each random case installs many hosts and is slow. By default, run only a few cases.
 	unlessSaid(t, "rapid.checks", "5")
@@ -373,6 +383,7 @@ func TestSimulatedExamples(t *testing.T) {
 
 // The next run finishes an installation that was interrupted at any point.
 func TestSimulatedInterruptions(t *testing.T) {
+	collectLess(t)
 	seeded(t)
 	a := modelCA()
 	for _, engine := range []string{"containerd", "docker"} {
