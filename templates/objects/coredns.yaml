@@ -142,6 +142,9 @@ spec:
             path: /ready
             port: 8181
             scheme: HTTP
+          # An installation waits for the first success. A ready pod may fail for 30 s, as by default.
+          periodSeconds: 2
+          failureThreshold: 15
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:
