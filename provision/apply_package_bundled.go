@@ -9,6 +9,7 @@ import (
 	"github.com/kinstall/kinstall/provision/packages"
 	"github.com/kinstall/kinstall/provision/release"
 	"github.com/kinstall/kinstall/provision/shell"
+	"github.com/kinstall/kinstall/provision/ssh"
 )
 
 // findRepositories finds, for each host that needs packages, the package repository in the
@@ -56,9 +57,9 @@ func (t *task) fromBundle(ctx context.Context, install string) (script string, e
 	}
 	return fmt.Sprintf(`upload=%s
 echo "%s  $upload" | sha256sum --check --quiet >&2
-tmp=$(mktemp -d /var/tmp/kinstall.XXXXXXXXXX)
+tmp=$(mktemp -d %s)
 tar -xf "$upload" -C "$tmp" --no-same-owner
 %s(
 %s)
-`, shell.Quote(m.repository), n.sha256, only, install), nil
+`, shell.Quote(m.repository), n.sha256, ssh.StagingTemplate, only, install), nil
 }

@@ -430,7 +430,7 @@ func (w *faultWorld) trees(t *testing.T) map[string]map[string]string {
 	return found
 }
 
-var uploadDirectory = regexp.MustCompile(`/var/tmp/kinstall\.[A-Za-z0-9]{10}`)
+var uploadDirectory = regexp.MustCompile(`/var/tmp/kinstall\.upload-7c1e9b\.[A-Za-z0-9]{10}`)
 
 // tidy removes the uploads of a killed apply, which the next successful apply would remove. It also
 // clears the recorded script output.

@@ -78,7 +78,9 @@ func (h *testHost) path(p string) string { return h.dir + p }
 
 // stagingPrefix returns the name prefix of this host's upload directories. Each test host needs its
 // own prefix, because all of them share /var/tmp.
-func (h *testHost) stagingPrefix() string { return "kinstall." + resource.SHA256([]byte(h.dir))[:6] }
+func (h *testHost) stagingPrefix() string {
+	return "kinstall.upload-7c1e9b." + resource.SHA256([]byte(h.dir))[:6]
+}
 
 // program installs a shell script as a program on the host.
 func (h *testHost) program(t *testing.T, name, script string) {
@@ -129,8 +131,8 @@ func (h *testHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer)
 		}
 	}
 	moved := strings.NewReplacer(
-		"kinstall.XXXXXXXXXX", h.stagingPrefix()+"XXXX",
-		"kinstall.??????????", h.stagingPrefix()+"????",
+		"kinstall.upload-7c1e9b.XXXXXXXXXX", h.stagingPrefix()+"XXXX",
+		"kinstall.upload-7c1e9b.??????????", h.stagingPrefix()+"????",
 		"/var/lib/kinstall", h.path("/var/lib/kinstall"),
 		fleet.LockPath, h.path(fleet.LockPath),
 		"/etc/kubernetes", h.path("/etc/kubernetes"),

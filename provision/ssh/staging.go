@@ -13,16 +13,24 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// stagingPattern matches all staging directories. They are in /var/tmp, because /tmp is often a
-// tmpfs that is too small for images.
-const stagingPattern = "/var/tmp/kinstall.??????????"
+// stagingPrefix begins the name of every staging directory. kinstall removes directories with such
+// a name, so the prefix has an arbitrary part that no user chooses by accident.
+const stagingPrefix = "kinstall.upload-7c1e9b."
+
+const (
+	// StagingTemplate is the mktemp template for a directory that a later apply may remove. It is in
+	// /var/tmp, because /tmp is often a tmpfs that is too small for images.
+	StagingTemplate = "/var/tmp/" + stagingPrefix + "XXXXXXXXXX"
+	// stagingPattern matches all staging directories.
+	stagingPattern = "/var/tmp/" + stagingPrefix + "??????????"
+)
 
 // stagingScript creates a staging directory and prints its path. It also removes the login user's
 // other staging directories that were last changed more than a day ago, and prints the paths of the
 // remaining ones.
 const stagingScript = `umask 077
-others=$(find /var/tmp -xdev -maxdepth 1 -type d -name 'kinstall.??????????' -user "$(id -u)" \( -mtime +0 -exec rm -rf -- {} + -o -perm 700 -print \) 2>/dev/null)
-mktemp -d /var/tmp/kinstall.XXXXXXXXXX && echo "$others"
+others=$(find /var/tmp -xdev -maxdepth 1 -type d -name '` + stagingPrefix + `??????????' -user "$(id -u)" \( -mtime +0 -exec rm -rf -- {} + -o -perm 700 -print \) 2>/dev/null)
+mktemp -d ` + StagingTemplate + ` && echo "$others"
 `
 
 // StagingDir returns a directory for uploads that only the login user can access. Each connection

@@ -205,7 +205,7 @@ func TestStagingDir(t *testing.T) {
 // Staging directories of lost connections are removed once they are old enough to be unused.
 func TestStagingDirRemovesStaleOnes(t *testing.T) {
 	leave := func(age time.Duration) string {
-		dir := fmt.Sprintf("/var/tmp/kinstall.%010d", time.Now().UnixNano()%1e10)
+		dir := fmt.Sprintf("%s%010d", strings.TrimRight(ssh.StagingTemplate, "X"), time.Now().UnixNano()%1e10)
 		err := os.Mkdir(dir, 0o700)
 		if err == nil {
 			err = os.WriteFile(filepath.Join(dir, "file"), nil, 0o600)
