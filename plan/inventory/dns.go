@@ -116,11 +116,18 @@ func (r *rules) withoutDNS() {
 	for _, s := range dns.Stubs {
 		r.report(foreignAttribute.at(r.subject(s, s), "This block has no effect, because kind = \"none\" installs no cluster DNS.").advise("Remove the stub block."))
 	}
-	for _, ptr := range []any{&dns.Nodes, &dns.Replicas, &dns.Spread} {
-		if r.isSet(ptr) {
-			r.report(foreignAttribute.at(r.subject(ptr, dns), "This attribute has no effect, because kind = \"none\" installs no cluster DNS.").advise("Remove the attribute."))
+	// Default values are accepted, because the canonical form lists them.
+	report := func(c *problemClass, ptr any, changed bool) {
+		if changed && r.isSet(ptr) {
+			r.report(c.at(r.subject(ptr, dns), "This attribute has no effect, because kind = \"none\" installs no cluster DNS.").advise("Remove the attribute."))
 		}
 	}
+	report(foreignAttribute, &dns.Nodes, dns.Nodes)
+	report(foreignAttribute, &dns.Replicas, dns.Replicas != 0)
+	report(foreignAttribute, &dns.Spread, len(dns.Spread) > 0)
+	// These are only warnings, because existing inventories may have them.
+	report(idleFlag, &dns.Upstreams, len(dns.Upstreams) > 0)
+	report(idleFlag, &dns.Version, dns.Version != defaultCoreDNS)
 }
 
 // within reports whether the first domain equals the second domain or is a subdomain of it.

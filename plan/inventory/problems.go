@@ -129,7 +129,7 @@ var (
 		"This version of the component has no such flag, and would not start. kinstall checks only the versions for which it has a list of flags.",
 		"Remove it.")
 	idleFlag = newClass(hcl.DiagWarning, "No effect",
-		"This version of the component has no such flag or setting, and ignores it.",
+		"The component ignores this flag or setting, or is not installed.",
 		"Remove it.")
 	unknownGate = newClass(hcl.DiagError, "Unknown feature gate",
 		"This version of Kubernetes has no such feature gate. The gate never existed, or it was removed after the feature became stable or was dropped.",
