@@ -82,6 +82,9 @@ host "b" {
 					t.Errorf("the warning points to %q, want %q", line, tc.line)
 				}
 			}
+			if _, _, again := loadText(string(Resolved(inv)), Options{Availability: true}); len(again) != len(diags) {
+				t.Errorf("the canonical form has other diagnostics:\n%s", render(t, nil, again))
+			}
 			if tc.line == "" && len(diags) > 0 || tc.line != "" && (len(found) != 1 || !strings.Contains(found[0], tc.text)) {
 				t.Errorf("want %q, got:\n%s", tc.text, render(t, nil, diags))
 			}
