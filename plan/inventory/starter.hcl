@@ -48,6 +48,7 @@ ssh {
 # Choose "external" to install your own CNI plugin.
 network "routes" {
   # Enforce NetworkPolicy objects. Not available with dual-stack or "external".
+  # Remove the next line on Ubuntu 22.04, whose iptables is too old.
   policies = true
 }
 
