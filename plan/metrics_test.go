@@ -65,22 +65,38 @@ func TestExposedMetricsChangeOnlyListenAddresses(t *testing.T) {
 	}
 }
 
+func rolloutsByStep(p *Plan) map[StepID]Rollout {
+	all := map[StepID]Rollout{}
+	for _, s := range p.Steps {
+		if s.Rollout != nil {
+			all[s.ID()] = *s.Rollout
+		}
+	}
+	return all
+}
+
 // Exposing metrics must not change any health check. During the rolling update, the new plan's
 // checks also run against nodes that still have the old setting.
 func TestExposedMetricsKeepHealthChecks(t *testing.T) {
-	rollouts := func(p *Plan) map[StepID]Rollout {
-		all := map[StepID]Rollout{}
-		for _, s := range p.Steps {
-			if s.Rollout != nil {
-				all[s.ID()] = *s.Rollout
-			}
-		}
-		return all
-	}
-	after := rollouts(compile(t, withExposedMetrics(t, "lab")))
-	for id, want := range rollouts(compile(t, load(t, "lab"))) {
+	after := rolloutsByStep(compile(t, withExposedMetrics(t, "lab")))
+	for id, want := range rolloutsByStep(compile(t, load(t, "lab"))) {
 		if got := after[id]; !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: rollout is %+v, want %+v", id, got, want)
+		}
+	}
+}
+
+// The same applies to a wildcard bind-address: nodes that are not updated yet listen only on loopback.
+func TestWildcardBindAddressKeepsHealthChecks(t *testing.T) {
+	want := rolloutsByStep(compile(t, load(t, "lab")))
+	for _, address := range []string{"0.0.0.0", "::"} {
+		inv := load(t, "lab")
+		inv.ControllerManager.Args = map[string]string{"bind-address": address}
+		inv.Scheduler.Args = inv.ControllerManager.Args
+		for id, got := range rolloutsByStep(compile(t, inv)) {
+			if !reflect.DeepEqual(got, want[id]) {
+				t.Errorf("%s with %s: rollout is %+v, want %+v", id, address, got, want[id])
+			}
 		}
 	}
 }

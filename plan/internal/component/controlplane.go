@@ -330,18 +330,15 @@ func healthzURL(address string, port int, path string) string {
 	return "https://" + net.JoinHostPort(address, strconv.Itoa(port)) + path
 }
 
-// probeAddress returns the address at which the kubelet probes a component: loopback, unless the
-// user set another bind address.
+// probeAddress returns the address at which the kubelet and kinstall probe a component: loopback,
+// unless the user set one specific bind address. A wildcard address includes loopback, and during a
+// rolling update to a wildcard address, the remaining nodes still listen only on loopback.
 func probeAddress(h inventory.Host, args map[string]string) string {
 	bind, err := netip.ParseAddr(args["bind-address"])
-	switch {
-	case err != nil:
+	if err != nil || bind.IsUnspecified() {
 		return loopback(h)
-	case bind.IsUnspecified():
-		return h.Address.String()
-	default:
-		return bind.String()
 	}
+	return bind.String()
 }
 
 // hostRecords adds a step for each host that records the host in the state files of the
