@@ -38,6 +38,7 @@ type DrainError struct {
 	// budget web needs 2 healthy pods and has 2 currently".
 	Waiting []string
 	Err     error // why the drain was abandoned
+	budget  bool  // a disruption budget blocked an eviction
 }
 
 func (e *DrainError) Error() string {
@@ -52,10 +53,8 @@ func (e *DrainError) Unwrap() error { return e.Err }
 
 // Hint tells the user what to do.
 func (e *DrainError) Hint() string {
-	for _, text := range e.Waiting {
-		if strings.Contains(text, "budget") {
-			return "add a replica to the pods' controller, or wait until its pods are healthy; drain_timeout in the rollout block allows more time, and drain = false upgrades kubelets without a drain. As a last resort, kubectl delete pod ignores the budget: it interrupts the workload and loses the pod's emptyDir data"
-		}
+	if e.budget {
+		return "add a replica to the pods' controller, or wait until its pods are healthy; drain_timeout in the rollout block allows more time, and drain = false upgrades kubelets without a drain. As a last resort, kubectl delete pod ignores the budget: it interrupts the workload and loses the pod's emptyDir data"
 	}
 	return ""
 }
@@ -203,13 +202,14 @@ type drain struct {
 	report  func(string)
 	first   map[types.UID]bool // pods that were on the node at the first poll; nil until then
 	waiting []string           // remaining pods at the last complete poll
+	budget  bool               // a disruption budget blocked an eviction in that poll
 }
 
 func (d *drain) failed(err error) error {
 	if bare := (*BarePodsError)(nil); errors.As(err, &bare) {
 		return bare
 	}
-	return &DrainError{Node: d.node, Waiting: d.waiting, Err: err}
+	return &DrainError{Node: d.node, Waiting: d.waiting, Err: err, budget: d.budget}
 }
 
 // evictPods evicts the node's pods and reports whether none is left.
@@ -237,7 +237,7 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 	if len(pods) == 0 {
 		return true, nil
 	}
-	reasons := make([]string, len(pods))
+	reasons, budgets := make([]string, len(pods)), make([]bool, len(pods))
 	var group panics.Group
 	group.SetLimit(parallelEvictions)
 	for i, pod := range pods {
@@ -246,7 +246,7 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 			continue
 		}
 		group.Go(func() (err error) {
-			reasons[i], err = d.client.evict(ctx, pod)
+			reasons[i], budgets[i], err = d.client.evict(ctx, pod)
 			return err
 		})
 	}
@@ -254,7 +254,7 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 	if ctx.Err() != nil {
 		return false, ctx.Err() // keep the result of the last complete poll
 	}
-	d.waiting = nil
+	d.waiting, d.budget = nil, slices.Contains(budgets, true)
 	for i, pod := range pods {
 		if reasons[i] != "" {
 			d.waiting = append(d.waiting, pod.Namespace+"/"+pod.Name+": "+reasons[i])
@@ -270,7 +270,8 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 const terminatingReason = "it is terminating"
 
 // evict requests a pod's eviction and returns the reason to keep waiting, or "" if the pod is gone.
-func (c *Client) evict(ctx context.Context, pod corev1.Pod) (waiting string, err error) {
+// It also reports whether that reason is a disruption budget.
+func (c *Client) evict(ctx context.Context, pod corev1.Pod) (waiting string, budget bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, evictTimeout)
 	defer cancel()
 	eviction := &policyv1.Eviction{
@@ -282,15 +283,15 @@ func (c *Client) evict(ctx context.Context, pod corev1.Pod) (waiting string, err
 	err = c.core.Post().Namespace(pod.Namespace).Resource("pods").Name(pod.Name).SubResource("eviction").MaxRetries(0).Body(eviction).Do(ctx).Error()
 	switch {
 	case err == nil:
-		return terminatingReason, nil
+		return terminatingReason, false, nil
 	case apierrors.IsNotFound(err), apierrors.IsConflict(err): // the pod is gone, or a new pod has its name
-		return "", nil
+		return "", false, nil
 	case apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause):
-		return "its namespace is being deleted", nil
+		return "its namespace is being deleted", false, nil
 	case apierrors.IsTooManyRequests(err), apierrors.IsForbidden(err): // Forbidden: the disruption budget can't be evaluated
-		return evictionRefusal(err), nil
+		return evictionRefusal(err), apierrors.HasStatusCause(err, policyv1.DisruptionBudgetCause), nil
 	}
-	return err.Error(), fmt.Errorf("evict %s/%s: %w", pod.Namespace, pod.Name, err)
+	return err.Error(), false, fmt.Errorf("evict %s/%s: %w", pod.Namespace, pod.Name, err)
 }
 
 // evictionRefusal returns the API server's reason for refusing an eviction. The disruption budget's message

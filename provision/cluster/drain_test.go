@@ -271,6 +271,25 @@ func TestDrainCanceledDuringARequest(t *testing.T) {
 	}
 }
 
+// The hint about disruption budgets depends on the cause in the API's response, not on any text.
+func TestDrainHint(t *testing.T) {
+	for name, refusal := range map[string]*metav1.Status{"budget-app": nil, "web": budget("Needs 2 healthy pods")} {
+		ca := newTestCA(t)
+		api := &podServer{pods: []corev1.Pod{pod(name, "ReplicaSet")}}
+		api.onEvict = func(*podServer, *corev1.Pod) *metav1.Status { return refusal }
+		ctx, giveUp := context.WithCancel(testContext(t))
+		err := newClient(t, ca, serve(t, ca, api, "kubernetes.default.svc")).Drain(ctx, "emei", func(string) { giveUp() })
+		giveUp()
+		failed, ok := errors.AsType[*DrainError](err)
+		if !ok {
+			t.Fatalf("%s: Drain = %v", name, err)
+		}
+		if (failed.Hint() != "") != (refusal != nil) {
+			t.Errorf("%v: the hint is %q", err, failed.Hint())
+		}
+	}
+}
+
 // If any pod has no controller, no pod is evicted.
 func TestDrainLeavesBarePods(t *testing.T) {
 	ca := newTestCA(t)
