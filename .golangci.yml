@@ -25,7 +25,7 @@ linters:
       rules:
         pure:
           # plan/... decides, it does nothing: no clock, network, processes, randomness.
-          files: ["**/plan/**", "**/internal/keyset/**", "**/internal/redact/**", "!$test"]
+          files: ["**/plan/**", "**/internal/english/**", "**/internal/keyset/**", "**/internal/redact/**", "!$test"]
           deny:
             - {pkg: os/exec, desc: plan is pure}
             - {pkg: net/http, desc: plan is pure}

@@ -38,7 +38,7 @@ func TestPlanIsPure(t *testing.T) {
 			if slices.Contains(forbidden, name) && !slices.Contains(allowed[path], name) {
 				t.Errorf("%s imports %s", path, name)
 			}
-			if rest, own := strings.CutPrefix(name, "github.com/kinstall/kinstall/"); own && rest != "templates" && rest != "plan" && rest != "internal/keyset" && rest != "internal/redact" && !strings.HasPrefix(rest, "plan/") {
+			if rest, own := strings.CutPrefix(name, "github.com/kinstall/kinstall/"); own && rest != "templates" && rest != "plan" && rest != "internal/english" && rest != "internal/keyset" && rest != "internal/redact" && !strings.HasPrefix(rest, "plan/") {
 				t.Errorf("%s imports %s", path, name)
 			}
 			if name == "golang.org/x/crypto/ssh" || strings.HasPrefix(name, "k8s.io/client-go") || strings.HasPrefix(name, "go.etcd.io/") {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -118,7 +119,7 @@ func (d *Delta) TooFew() []Problem {
 	}
 	few := func(reachable, all, needed int, what, why string, missing []string) {
 		if all > 0 && reachable < needed {
-			problems = append(problems, Problem{Host: Cluster, Summary: fmt.Sprintf("%d of %d %s can be reached, %d are needed %s", reachable, all, what, needed, why),
+			problems = append(problems, Problem{Host: Cluster, Summary: fmt.Sprintf("%d of %d %s can be reached, %s needed %s", reachable, all, what, english.Agree(needed, "is", "are"), why),
 				Hint: "make " + strings.Join(missing, " or ") + " reachable first; -skip-unreachable can't continue without them"})
 		}
 	}

@@ -430,7 +430,7 @@ func TestSkipRequiresControlPlaneWithSeparateEtcd(t *testing.T) {
 		}
 	}
 	problems := p.SkipUnreachable().Diff(observed).Problems
-	if len(problems) != 1 || !strings.HasPrefix(problems[0].Summary, "0 of 2 control-plane nodes can be reached, 1 are needed") {
+	if len(problems) != 1 || !strings.HasPrefix(problems[0].Summary, "0 of 2 control-plane nodes can be reached, 1 is needed") {
 		t.Errorf("problems: %v", problems)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -45,7 +46,7 @@ type UnreachedError struct {
 }
 
 func (e *UnreachedError) Error() string {
-	text := fmt.Sprintf("%s does not forward to the API server on %s: none of %d connections from %d hosts reached it", e.Endpoint, strings.Join(e.Masters, ", "), e.Connections, e.From)
+	text := fmt.Sprintf("%s does not forward to the API server on %s: none of %d connections from %s reached it", e.Endpoint, strings.Join(e.Masters, ", "), e.Connections, english.Count(e.From, "host"))
 	if e.Failed > 0 {
 		text += fmt.Sprintf("; %d failed, last error: %v", e.Failed, e.Last)
 	}

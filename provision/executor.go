@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/provision/cluster"
@@ -98,7 +99,7 @@ func (e *Executor) facts(host string) fact.Set { return e.delta.Observed.Facts(h
 // wraps both a *FailedError and a *LockLostError.
 func (e *Executor) Apply(ctx context.Context, delta *plan.Delta) (*Report, error) {
 	if len(delta.Problems) > 0 {
-		return &Report{}, fmt.Errorf("the plan has %d problems; nothing was changed", len(delta.Problems))
+		return &Report{}, fmt.Errorf("the plan has %s; nothing was changed", english.Count(len(delta.Problems), "problem"))
 	}
 	e.delta, e.client, e.pending, e.paths = delta, nil, map[plan.StepID]fact.Record{}, podPaths{}
 	e.progress, e.originals = nil, delta.Originals()

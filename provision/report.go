@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
 )
 
@@ -79,9 +80,9 @@ func (e *FailedError) Error() string {
 	case e.Failed == 1 && e.Skipped == 0:
 		return fmt.Sprintf("1 step failed: %v", e.First)
 	case e.Failed == 1:
-		return fmt.Sprintf("1 step failed, %d that depend on it were not started: %v", e.Skipped, e.First)
+		return fmt.Sprintf("1 step failed, %s not started: %v", english.Agree(e.Skipped, "that depends on it was", "that depend on it were"), e.First)
 	default:
-		return fmt.Sprintf("%d steps failed, %d were not started; first error: %v", e.Failed, e.Skipped, e.First)
+		return fmt.Sprintf("%d steps failed, %s not started; first error: %v", e.Failed, english.Agree(e.Skipped, "was", "were"), e.First)
 	}
 }
 

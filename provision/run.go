@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -156,7 +157,7 @@ func (r *run) overallError() error {
 	case r.report.Interrupted:
 		return ErrInterrupted
 	case skipped > 0:
-		return fmt.Errorf("%d steps were not started: they depend on steps on hosts that could not be reached", skipped)
+		return fmt.Errorf("%s on steps on hosts that could not be reached", english.Agree(skipped, "step was not started: it depends", "steps were not started: they depend"))
 	case r.left != 0:
 		return fmt.Errorf("%d steps were never reached: the plan's graph has a cycle", r.left)
 	}

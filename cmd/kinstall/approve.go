@@ -6,6 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/provision/fleet"
@@ -76,11 +77,11 @@ func (a *app) printDecisions(ctx context.Context, decisions []fleet.Decision, er
 	}
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return &exitError{code: exitInterrupted, err: fmt.Errorf("interrupted after %s", plural(made, "decision")), hint: "run the command again to process the remaining CSRs"}
+		return &exitError{code: exitInterrupted, err: fmt.Errorf("interrupted after %s", english.Count(made, "decision")), hint: "run the command again to process the remaining CSRs"}
 	case err != nil:
 		return err
 	case refused > 0:
-		return fmt.Errorf("%s denied", plural(refused, "CSR"))
+		return fmt.Errorf("%s denied", english.Count(refused, "CSR"))
 	case len(decisions) == 0:
 		fmt.Fprintln(a.out, "There are no pending CSRs.")
 	}

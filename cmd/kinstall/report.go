@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/kinstall/kinstall/cmd/kinstall/progress"
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/render"
@@ -56,7 +57,7 @@ func skippedHostsText(d *plan.Delta) string {
 	}
 	text := "Skipped: " + strings.Join(hosts, ", ")
 	if n := len(d.Later); n > 0 {
-		text += ", and " + plural(n, "dependent change")
+		text += ", and " + english.Count(n, "dependent change")
 	}
 	if d.Plan.Dismantles() {
 		return text + ". Reset again when " + itOrThey(len(hosts)) + " reachable.\n"
@@ -104,7 +105,7 @@ func summarizeSteps(report *provision.Report) string {
 	if n := counts[resource.Deferred]; n > 0 {
 		text += fmt.Sprintf(", %d resolved during apply", n)
 	}
-	location := "on " + plural(len(hosts), "host")
+	location := "on " + english.Count(len(hosts), "host")
 	switch {
 	case len(hosts) > 0:
 	case nonHosts[plan.Cluster]:
@@ -138,7 +139,7 @@ func printFailures(w io.Writer, paint func(style, text string) string, command, 
 		back = fmt.Sprintf(" %d rolled back,", n)
 	}
 	fmt.Fprintln(w, paint("1", fmt.Sprintf("%s after %.1f s: %d of %s done, %d failed,%s %d not started.", title, report.Elapsed.Seconds(),
-		report.Count(provision.Finished), plural(len(report.Results), "step"), report.Count(provision.Failed), back, report.Count(provision.Skipped))))
+		report.Count(provision.Finished), english.Count(len(report.Results), "step"), report.Count(provision.Failed), back, report.Count(provision.Skipped))))
 	if n := len(stopped); n > 0 && report.Interrupted {
 		fmt.Fprintf(w, "%s not started because of the interruption.\n", pluralWithVerb(n, "step", "was", "were"))
 	}
@@ -240,7 +241,7 @@ func location(host string) string {
 func lastLines(s string, most int) string {
 	lines := strings.Split(strings.TrimSpace(s), "\n")
 	if n := len(lines); n > most {
-		lines = append([]string{fmt.Sprintf("(%d earlier lines omitted)", n-most)}, lines[n-most:]...)
+		lines = append([]string{fmt.Sprintf("(%s omitted)", english.Count(n-most, "earlier line"))}, lines[n-most:]...)
 	}
 	if len(lines) == 1 && lines[0] == "" {
 		return "(empty)"
@@ -250,7 +251,7 @@ func lastLines(s string, most int) string {
 
 // listSteps lists the first few steps, one per line.
 func listSteps(items []plan.Item) string {
-	lines := []string{plural(len(items), "step") + ":"}
+	lines := []string{english.Count(len(items), "step") + ":"}
 	for i, item := range items {
 		if i == maxListedSteps {
 			lines = append(lines, fmt.Sprintf("and %d more", len(items)-i))

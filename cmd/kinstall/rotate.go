@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -149,7 +150,7 @@ func (a *app) rotateStage(c *cli.Context, r request, s *survey) (last bool, err 
 		return false, err
 	}
 	if n := len(outdated.Workloads) + len(outdated.Pods); n > 0 && c.Bool("keep-pods") {
-		return false, usageError("restart them, then run this command again", "%s would lose access to the API, nothing was changed", plural(n, "workload"))
+		return false, usageError("restart them, then run this command again", "%s would lose access to the API, nothing was changed", english.Count(n, "workload"))
 	}
 	if !c.Bool("yes") {
 		if err := a.confirm(c, s.delta, "\nApply these changes? Only 'yes' is accepted: ", "yes"); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/panics"
@@ -124,9 +125,9 @@ func (a *app) diagnose(c *cli.Context, files map[string]*hcl.File, diags hcl.Dia
 		return nil
 	}
 	errs, warnings := inventory.Count(diags)
-	text := plural(errs, "error")
+	text := english.Count(errs, "error")
 	if warnings > 0 {
-		text += " and " + plural(warnings, "warning")
+		text += " and " + english.Count(warnings, "warning")
 	}
 	fmt.Fprintf(a.err, "%s. Nothing was done.\n", text)
 	return silently(exitFailure)
@@ -155,13 +156,6 @@ func (a *app) diagnoseFor(c *cli.Context, files map[string]*hcl.File, diags hcl.
 type diagnosticsEvent struct {
 	Type        string                     `json:"type"` // "diagnostics"
 	Diagnostics []inventory.JSONDiagnostic `json:"diagnostics"`
-}
-
-func plural(n int, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprintf("%d %s", n, noun)
 }
 
 // survey holds a computed delta and the open connections to the observed hosts.
@@ -253,7 +247,7 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 	if err := hosts.CheckAccess(ctx, p.Hosts()); err != nil {
 		return fail(fmt.Errorf("did not connect to any host: %w", err))
 	}
-	done = a.status(fmt.Sprintf("Observing %s …", plural(len(p.Hosts()), "host")))
+	done = a.status(fmt.Sprintf("Observing %s …", english.Count(len(p.Hosts()), "host")))
 	defer done()
 	if description != "" {
 		free, err := hosts.Lock(ctx, p.Hosts(), description)
@@ -494,7 +488,7 @@ func pluralWithVerb(n int, noun, one, many string) string {
 	if n == 1 {
 		many = one
 	}
-	return plural(n, noun) + " " + many
+	return english.Count(n, noun) + " " + many
 }
 
 // isStale reports whether err means that a host has changed since the plan was computed.

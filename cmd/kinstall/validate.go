@@ -5,6 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
@@ -68,9 +69,9 @@ func (a *app) validate(c *cli.Context) error {
 		return a.print(string(inventory.Resolved(inv)))
 	}
 	if !inv.Kubernetes() {
-		return a.print(fmt.Sprintf("%s is valid: cluster %s without Kubernetes, %s with %s.\n", c.Args().First(), inv.Cluster.Name, plural(len(inv.Hosts), "host"), inv.Runtime.Kind))
+		return a.print(fmt.Sprintf("%s is valid: cluster %s without Kubernetes, %s with %s.\n", c.Args().First(), inv.Cluster.Name, english.Count(len(inv.Hosts), "host"), inv.Runtime.Kind))
 	}
 	return a.print(fmt.Sprintf("%s is valid: cluster %s, Kubernetes %s, %s (%s, %s, %s).\n", c.Args().First(), inv.Cluster.Name, inv.Cluster.Version,
-		plural(len(inv.Hosts), "host"), plural(len(inv.With(inventory.RoleEtcd)), "etcd member"),
-		plural(len(inv.With(inventory.RoleMaster)), "control-plane node"), plural(len(inv.With(inventory.RoleWorker)), "worker")))
+		english.Count(len(inv.Hosts), "host"), english.Count(len(inv.With(inventory.RoleEtcd)), "etcd member"),
+		english.Count(len(inv.With(inventory.RoleMaster)), "control-plane node"), english.Count(len(inv.With(inventory.RoleWorker)), "worker")))
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/spelling"
 )
 
@@ -195,12 +196,12 @@ func limited(diags hcl.Diagnostics) hcl.Diagnostics {
 		room[diag.Severity]--
 		return room[diag.Severity] < 0
 	})
-	rest := tooMany.at(nil, "Not shown: %d more errors.", errors)
+	rest := tooMany.at(nil, "Not shown: %s.", english.Count(errors, "more error"))
 	switch {
 	case errors == 0:
-		rest.Severity, rest.Detail = hcl.DiagWarning, fmt.Sprintf("Not shown: %d more warnings.", warnings)
+		rest.Severity, rest.Detail = hcl.DiagWarning, fmt.Sprintf("Not shown: %s.", english.Count(warnings, "more warning"))
 	case warnings > 0:
-		rest.Detail = fmt.Sprintf("Not shown: %d more errors and %d warnings.", errors, warnings)
+		rest.Detail = fmt.Sprintf("Not shown: %s and %s.", english.Count(errors, "more error"), english.Count(warnings, "warning"))
 	}
 	rest.Extra = &Advice{Hint: tooMany.hint, MoreErrors: errors, MoreWarnings: warnings}
 	return append(diags, &rest.Diagnostic)

@@ -14,6 +14,7 @@ import (
 	"github.com/mitchellh/go-wordwrap"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/clean"
 )
 
@@ -238,7 +239,7 @@ func shortValue(v cty.Value) string {
 	case t == cty.Bool:
 		return strconv.FormatBool(v.True())
 	case t.IsCollectionType() || t.IsTupleType() || t.IsObjectType():
-		return fmt.Sprintf("%s of %d elements", strings.TrimPrefix(typeName(t), "a"), v.LengthInt())
+		return fmt.Sprintf("%s of %s", strings.TrimPrefix(typeName(t), "a"), english.Count(v.LengthInt(), "element"))
 	default:
 		return typeName(t)
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/zclconf/go-cty/cty/function/stdlib"
 	ctyjson "github.com/zclconf/go-cty/cty/json"
 	"sigs.k8s.io/yaml"
+
+	"github.com/kinstall/kinstall/internal/english"
 )
 
 // callable is a function that inventory expressions can call, together with its documentation.
@@ -190,7 +192,7 @@ func cidrSubnet() function.Function {
 		}
 		more := int(bits.Int64())
 		if n.Sign() < 0 || n.BitLen() > more {
-			return cty.NilVal, function.NewArgErrorf(2, "%s has no subnet number %s with %d additional bits", p, n, more)
+			return cty.NilVal, function.NewArgErrorf(2, "%s has no subnet number %s with %s", p, n, english.Count(more, "additional bit"))
 		}
 		length := p.Bits() + more
 		return cty.StringVal(netip.PrefixFrom(offset(p, n, width-length), length).String()), nil

@@ -14,6 +14,8 @@ import (
 
 	"github.com/zclconf/go-cty/cty"
 	ctyjson "github.com/zclconf/go-cty/cty/json"
+
+	"github.com/kinstall/kinstall/internal/english"
 )
 
 // kind is the type of an inventory attribute. It defines which HCL values are valid, and how they
@@ -168,7 +170,7 @@ func durationWithin(lo, most time.Duration) kind {
 		if err != nil {
 			f := problemf(invalidDuration, "%s is not a duration: expected a number with a unit (h, m, s, ms).", quote(s))
 			if days, err := strconv.ParseUint(strings.TrimSuffix(s, "d"), 10, 16); err == nil && strings.HasSuffix(s, "d") {
-				f.advise("There is no unit for days; %d days are \"%dh\".", days, days*24)
+				f.advise("There is no unit for days; %s \"%dh\".", english.Agree(int(days), "day is", "days are"), days*24)
 			}
 			return 0, f
 		}

@@ -3,6 +3,8 @@ package inventory
 import (
 	"fmt"
 	"net/netip"
+
+	"github.com/kinstall/kinstall/internal/english"
 )
 
 // stack describes the network settings of one IP family, so that the same checks can validate IPv4
@@ -111,8 +113,8 @@ func (r *rules) roomForNodes(s stack) {
 		}
 	}
 	if nodes > room {
-		r.report(podCIDRTooSmall.at(r.eitherOf(s.pods, s.size), "%s %s has %d subnets of size /%d, but the inventory has %d nodes.",
-			s.podCIDR, s.pods, room, *s.size, nodes).advise("Enlarge %s or raise %s.", s.podCIDR, s.podSubnetSize))
+		r.report(podCIDRTooSmall.at(r.eitherOf(s.pods, s.size), "%s %s has %s of size /%d, but the inventory has %d nodes.",
+			s.podCIDR, s.pods, english.Count(room, "subnet"), *s.size, nodes).advise("Enlarge %s or raise %s.", s.podCIDR, s.podSubnetSize))
 	}
 }
 

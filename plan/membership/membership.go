@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -271,7 +272,7 @@ func (c *memberPlanner) order() {
 	}
 	serve := fmt.Sprintf("%d of %d etcd members are healthy", live, voters)
 	if !c.found.Quorum || 2*live <= voters {
-		why := fmt.Sprintf("; %d are needed to change the member list", voters/2+1)
+		why := fmt.Sprintf("; %s needed to change the member list", english.Agree(voters/2+1, "is", "are"))
 		for _, i := range c.dead {
 			why += fmt.Sprintf("; %s: %s", entryOf(c.found.Members[i]), c.reasons[i])
 		}
@@ -328,7 +329,7 @@ func (c *memberPlanner) order() {
 	for _, i := range c.leaving {
 		voters, live = voters-1, live-1
 		if 2*live <= voters {
-			c.problem("", fmt.Sprintf("%s can't be removed from etcd: of the %d remaining members, %d would be healthy, and %d are needed; %s", entryOf(c.found.Members[i]), voters, max(live, 0), voters/2+1, serve),
+			c.problem("", fmt.Sprintf("%s can't be removed from etcd: of the %s, %d would be healthy, and %s needed; %s", entryOf(c.found.Members[i]), english.Count(voters, "remaining member"), max(live, 0), english.Agree(voters/2+1, "is", "are"), serve),
 				"repair the other members first, or keep the role `etcd` on more healthy hosts")
 			return
 		}

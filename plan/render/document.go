@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -284,7 +285,7 @@ func briefOf(item plan.Item) []string {
 	}
 	brief := []string{"CN=" + c.CommonName}
 	if n := len(c.DNSNames) + len(c.Addresses); n > 0 {
-		brief = append(brief, count(n, "SAN"))
+		brief = append(brief, english.Count(n, "SAN"))
 	}
 	return brief
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -55,7 +56,7 @@ func (t *text) folded(change Change, notes []span) []span {
 			parts = append(parts, fmt.Sprintf("binary, %d bytes", change.Binary.After))
 		case text == nil || text.After == "":
 		default:
-			parts = append(parts, count(strings.Count(strings.TrimSuffix(text.After, "\n"), "\n")+1, "line"))
+			parts = append(parts, english.Count(strings.Count(strings.TrimSuffix(text.After, "\n"), "\n")+1, "line"))
 		}
 	}
 	if len(notes) > 1 {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -35,7 +36,7 @@ func (t *text) existing(sections []section) {
 			if e.Action == resource.Create && e.Text != nil {
 				// Each host's diff has other context lines, so only count the added lines.
 				if added, only := strings.CutPrefix(e.Text.After, e.Text.Before); only {
-					e.Text, e.Brief = nil, []string{"appends " + count(strings.Count(added, "\n"), "line")}
+					e.Text, e.Brief = nil, []string{"appends " + english.Count(strings.Count(added, "\n"), "line")}
 				}
 			}
 			key := fmt.Sprint(e.ID, e.Action, e.Fields, e.Text, e.Brief, e.Binary, e.Reasons)

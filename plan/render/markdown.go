@@ -6,6 +6,8 @@ import (
 	"io"
 	"regexp"
 	"strings"
+
+	"github.com/kinstall/kinstall/internal/english"
 )
 
 // commentSize is the maximum size of the Markdown in bytes. GitHub limits comments to 65,536
@@ -70,7 +72,7 @@ func (m *markdown) render(limit int) []byte {
 		b.Write(bodies[i])
 	}
 	if left > 0 {
-		fmt.Fprintf(b, "%s more.\n\n", count(left, "place"))
+		fmt.Fprintf(b, "%s more.\n\n", english.Count(left, "place"))
 	}
 	if cut {
 		b.WriteString("_Some details are omitted to fit the size limit of a comment._ For the full plan, run `kinstall show FILE` or `kinstall show FILE -format markdown -verbose`.\n")

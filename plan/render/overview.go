@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -125,7 +126,7 @@ func quorum(d *plan.Delta) string {
 	if len(touched) == 0 || members == 0 {
 		return ""
 	}
-	return fmt.Sprintf("quorum: %d of %s changed, one at a time", len(touched), count(members, "etcd member"))
+	return fmt.Sprintf("quorum: %d of %s changed, one at a time", len(touched), english.Count(members, "etcd member"))
 }
 
 // members returns a warning that names the etcd members that join or leave the cluster. It returns

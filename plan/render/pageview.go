@@ -3,6 +3,7 @@ package render
 import (
 	"strings"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/clean"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -171,9 +172,9 @@ func pageOf(doc *Document) page {
 func verdictOf(doc *Document) pageVerdict {
 	switch {
 	case len(doc.Problems) > 0:
-		return pageVerdict{false, "Can't be applied: " + count(len(doc.Problems), "problem")}
+		return pageVerdict{false, "Can't be applied: " + english.Count(len(doc.Problems), "problem")}
 	case doc.blocked():
-		return pageVerdict{false, "Can't be applied: " + count(doc.Summary.Unreachable, "host") + " unreachable"}
+		return pageVerdict{false, "Can't be applied: " + english.Count(doc.Summary.Unreachable, "host") + " unreachable"}
 	case doc.Summary.Changes() == 0:
 		return pageVerdict{true, "Nothing to do"}
 	case doc.destructive():

@@ -19,6 +19,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -71,7 +72,7 @@ func Text(w io.Writer, doc Document, o Options) error {
 	t.phaseList()
 	t.line(span{bold, SummaryLine(doc)})
 	if n := len(doc.Problems); n > 0 {
-		t.line(span{red, fmt.Sprintf("%s must be fixed before you can apply.", count(n, "problem"))})
+		t.line(span{red, fmt.Sprintf("%s must be fixed before you can apply.", english.Count(n, "problem"))})
 	}
 	_, err := w.Write(t.out.Bytes())
 	return err
@@ -98,9 +99,9 @@ func SummaryLine(doc Document) string {
 		if s.HostsUnchanged == 1 {
 			verb = "is"
 		}
-		line := fmt.Sprintf("%s %d of %s %s as planned", noChanges(doc), s.HostsUnchanged, count(s.Hosts, "host"), verb)
+		line := fmt.Sprintf("%s %d of %s %s as planned", noChanges(doc), s.HostsUnchanged, english.Count(s.Hosts, "host"), verb)
 		if s.Unreachable > 0 {
-			line += fmt.Sprintf("; %s %s", count(s.Unreachable, "host"), away(doc))
+			line += fmt.Sprintf("; %s %s", english.Count(s.Unreachable, "host"), away(doc))
 		}
 		return line + "." + waiting(s)
 	}
@@ -111,7 +112,7 @@ func SummaryLine(doc Document) string {
 	if s.Deferred > 0 {
 		line += fmt.Sprintf(", %d known after apply", s.Deferred)
 	}
-	line += fmt.Sprintf(" %s; %s unchanged", places(s), count(s.HostsUnchanged, "host"))
+	line += fmt.Sprintf(" %s; %s unchanged", places(s), english.Count(s.HostsUnchanged, "host"))
 	if s.Unreachable > 0 {
 		line += fmt.Sprintf(", %d %s", s.Unreachable, away(doc))
 	}
@@ -122,7 +123,7 @@ func SummaryLine(doc Document) string {
 func places(s plan.Summary) string {
 	var all []string
 	if s.HostsChanged > 0 || s.Cluster+s.Operator == 0 {
-		all = append(all, fmt.Sprintf("on %d of %s", s.HostsChanged, count(s.Hosts, "host")))
+		all = append(all, fmt.Sprintf("on %d of %s", s.HostsChanged, english.Count(s.Hosts, "host")))
 	}
 	if s.Cluster > 0 {
 		all = append(all, "in the cluster")
@@ -135,14 +136,6 @@ func places(s plan.Summary) string {
 		return all[0]
 	}
 	return strings.Join(all[:last], ", ") + " and " + all[last]
-}
-
-// count formats a number with its noun: "1 host", "2 hosts".
-func count(n int, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprintf("%d %s", n, noun)
 }
 
 // text holds the state and the output buffer while a plan is formatted as text.

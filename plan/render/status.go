@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/status"
 )
@@ -51,7 +52,7 @@ func clusterLine(doc status.Document) string {
 	if doc.Version != "" {
 		line += ", Kubernetes " + doc.Version
 	}
-	line += ", " + count(len(doc.Hosts), "host")
+	line += ", " + english.Count(len(doc.Hosts), "host")
 	if !doc.Time.IsZero() {
 		line += doc.Time.Format(", 2006-01-02 15:04:05 UTC")
 	}
@@ -135,7 +136,7 @@ func (t *text) hosts(doc status.Document) {
 		row(h.Name, fmt.Sprintf("%+.2f s", h.ClockAhead), disk, fmt.Sprint(h.Changes), node)
 	}
 	if rest := len(doc.Hosts) - len(shown); rest > 0 {
-		t.line(span{plain, fmt.Sprintf("and %s; -json lists them", count(rest, "more host"))})
+		t.line(span{plain, fmt.Sprintf("and %s; -json lists them", english.Count(rest, "more host"))})
 	}
 }
 
@@ -193,10 +194,10 @@ func (t *text) parts(doc status.Document) {
 	}
 	changes := "no changes"
 	if doc.Changes > 0 {
-		changes = count(doc.Changes, "change")
+		changes = english.Count(doc.Changes, "change")
 	}
 	if doc.Problems > 0 {
-		changes += ", blocked by " + count(doc.Problems, "problem")
+		changes += ", blocked by " + english.Count(doc.Problems, "problem")
 	}
 	part("plan", changes)
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
@@ -92,7 +93,7 @@ func (c Certificate) Usages() []string {
 
 func days(d time.Duration) string {
 	if d%(24*time.Hour) == 0 {
-		return fmt.Sprintf("%d days", d/(24*time.Hour))
+		return english.Count(int(d/(24*time.Hour)), "day")
 	}
 	return d.String()
 }
@@ -250,9 +251,9 @@ func (c Certificate) judge(cert *x509.Certificate, now time.Time, issuedHere boo
 	switch left := cert.NotAfter.Sub(now); {
 	case left < c.RenewBefore && withIssuer:
 	case left <= 0:
-		reasons = append(reasons, Reason{Expiry, fmt.Sprintf("expired %d days ago", int(-left/(24*time.Hour)))})
+		reasons = append(reasons, Reason{Expiry, "expired " + english.Count(int(-left/(24*time.Hour)), "day") + " ago"})
 	case left < c.RenewBefore:
-		reasons = append(reasons, Reason{Expiry, fmt.Sprintf("expires in %d days", int(left/(24*time.Hour)))})
+		reasons = append(reasons, Reason{Expiry, "expires in " + english.Count(int(left/(24*time.Hour)), "day")})
 	case cert.NotBefore.After(now):
 		reasons = append(reasons, Reason{Drift, "not valid yet by the host's clock"})
 	}

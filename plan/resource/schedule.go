@@ -3,6 +3,7 @@ package resource
 import (
 	"fmt"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
@@ -82,16 +83,9 @@ func (c *Change) evict(pods []fact.NodePod) {
 	if more := len(pods) - maxPodsShown; more > 0 {
 		c.Fields = append(c.Fields, Field{Name: "pod", Before: fmt.Sprintf("and %d more", more)})
 	}
-	text := "drain: " + plural(len(pods), "pod") + " would be evicted"
+	text := "drain: " + english.Count(len(pods), "pod") + " would be evicted"
 	if data > 0 {
 		text += fmt.Sprintf(", %d with data in an emptyDir volume, which is lost", data)
 	}
 	c.because(Intent, text)
-}
-
-func plural(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
 }

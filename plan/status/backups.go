@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
@@ -60,7 +61,7 @@ func (j *judge) backups() {
 	text := "there is no backup of etcd"
 	if newest := e.Backups.Newest; newest != nil {
 		since = newest.Time
-		text = fmt.Sprintf("the newest backup of etcd is %d days old", j.doc.Time.Sub(since)/day)
+		text = fmt.Sprintf("the newest backup of etcd is %s old", english.Count(int(j.doc.Time.Sub(since)/day), "day"))
 	}
 	if !known || since.IsZero() || j.doc.Time.Sub(since) <= max(oldBackup, seldomBackup*j.inventory.Backup.Every) {
 		return

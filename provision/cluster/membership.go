@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -64,7 +65,7 @@ func Remove(ctx context.Context, members []Member, tlsConfig *tls.Config, r reso
 		make: func(ctx context.Context, s memberStatuses) error {
 			healthy, of := s.otherVoters(r.Entry.ID)
 			if 2*len(healthy) <= of && !r.Entry.Learner {
-				return notYetError{fmt.Errorf("of the %d remaining members, %d are healthy; %d are needed", of, len(healthy), of/2+1)}
+				return notYetError{fmt.Errorf("of the %s, %s healthy; %s needed", english.Count(of, "remaining member"), english.Agree(len(healthy), "is", "are"), english.Agree(of/2+1, "is", "are"))}
 			}
 			if s.leader == r.Entry.ID {
 				if _, err := s.maintenance.MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: healthy[0]}); err != nil {

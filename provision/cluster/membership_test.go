@@ -210,7 +210,7 @@ func TestMembershipChanges(t *testing.T) {
 			f.members[0].ID, f.members[0].PeerURLs, f.members[1].ID, f.members[1].PeerURLs, f.leader = 2, []string{peerOf(2)}, 3, []string{peerOf(3)}, 2
 			f.index = map[uint64]uint64{2: 9000, 3: 9000}
 		}, remove, nil, names[1:], "", ""},
-		{"remove while another is away", names, func(f *fakeEtcd) { delete(f.index, 2) }, remove, nil, names, "of the 2 remaining members, 1 are healthy; 2 are needed", "of the 2 remaining members"},
+		{"remove while another is away", names, func(f *fakeEtcd) { delete(f.index, 2) }, remove, nil, names, "of the 2 remaining members, 1 is healthy; 2 are needed", "of the 2 remaining members"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFakeEtcd(tt.begin...)

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/provision/confirm"
@@ -43,7 +44,7 @@ type NoMajorityError struct {
 
 func (e *NoMajorityError) Error() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "only %d of %d control-plane and etcd hosts could be locked; %d are needed to rule out a concurrent kinstall run", e.Locked, e.Of, e.Of/2+1)
+	fmt.Fprintf(&b, "only %d of %d control-plane and etcd hosts could be locked; %s needed to rule out a concurrent kinstall run", e.Locked, e.Of, english.Agree(e.Of/2+1, "is", "are"))
 	for _, host := range slices.Sorted(maps.Keys(e.Failed)) {
 		fmt.Fprintf(&b, "\n%s: %s", host, strings.TrimPrefix(e.Failed[host].Error(), host+": "))
 	}

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+
+	"github.com/kinstall/kinstall/internal/english"
 )
 
 // read parses the text of a CA's certificate file into p. The file holds the CA's own certificate
@@ -35,7 +37,7 @@ func (p *pair) read(path string, text []byte) error {
 		// A CA's path length constraint limits the number of intermediate CAs below it (RFC 5280,
 		// 4.2.1.9).
 		if (above.MaxPathLen > 0 || above.MaxPathLenZero) && above.MaxPathLen < i+1 {
-			return fail(fmt.Errorf("%q allows %d CAs below itself, but the chain has %d", above.Subject, above.MaxPathLen, i+1),
+			return fail(fmt.Errorf("%q allows %s below itself, but the chain has %d", above.Subject, english.Count(above.MaxPathLen, "CA"), i+1),
 				"no client would accept the certificates; use a CA that is allowed to sign host certificates")
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+
+	"github.com/kinstall/kinstall/internal/english"
 )
 
 // ErrIncomplete means that the probe's output was truncated or mixed with other output. A retry may
@@ -41,13 +43,13 @@ func readFrames(output []byte) (map[string]answer, error) {
 	for {
 		end := bytes.IndexByte(rest, '\n')
 		if end < 0 || end > maxLabel {
-			return nil, incomplete("no end marker after %d answers (%s)", len(answers), excerpt(rest))
+			return nil, incomplete("no end marker after %s (%s)", english.Count(len(answers), "answer"), excerpt(rest))
 		}
 		words := bytes.Split(rest[:end], []byte(" "))
 		rest = rest[end+1:]
 		if len(words) == 2 && string(words[0]) == "END" {
 			if n, err := number(words[1]); err != nil || n != len(answers) {
-				return nil, incomplete("received %d answers, but the end marker counts %q", len(answers), words[1])
+				return nil, incomplete("received %s, but the end marker counts %q", english.Count(len(answers), "answer"), words[1])
 			}
 			if len(rest) > 0 {
 				return nil, incomplete("unexpected output after the end marker (%s)", excerpt(rest))

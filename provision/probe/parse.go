@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/clean"
 	"github.com/kinstall/kinstall/plan/distribution"
 	"github.com/kinstall/kinstall/plan/fact"
@@ -101,7 +102,7 @@ func Parse(output []byte, queries []fact.Query) (fact.Set, error) {
 		}
 	}
 	if more := p.wrong - len(p.errs); more > 0 {
-		p.errs = append(p.errs, fmt.Errorf("and %d more answers are invalid", more))
+		p.errs = append(p.errs, fmt.Errorf("and %s invalid", english.Agree(more, "more answer is", "more answers are")))
 	}
 	if len(p.errs) > 0 {
 		return fact.Set{}, errors.Join(p.errs...)

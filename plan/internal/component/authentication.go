@@ -17,6 +17,7 @@ import (
 	"k8s.io/apiserver/pkg/apis/apiserver/validation"
 	authenticationcel "k8s.io/apiserver/pkg/authentication/cel"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/hardening"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -262,7 +263,7 @@ func TokenProblems(content []byte) []FileProblem {
 func tokenProblem(record []string, seen map[string]int) string {
 	switch {
 	case len(record) < 3:
-		return fmt.Sprintf("found %d columns, expected three or four: TOKEN,USER,UID,\"GROUP,GROUP\"", len(record))
+		return fmt.Sprintf("found %s, expected three or four: TOKEN,USER,UID,\"GROUP,GROUP\"", english.Count(len(record), "column"))
 	case len(record) > 4:
 		return fmt.Sprintf("found %d columns; put several groups in quotes: TOKEN,USER,UID,\"GROUP,GROUP\"", len(record))
 	case record[0] == "":

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
@@ -33,9 +34,9 @@ func CheckCAExpiry(p *model.Index, observed model.Observed, rotating string) []m
 		if !ends || left >= p.Inventory.Cluster.CertRenewBefore || left > 0 && a.Name == rotating {
 			continue
 		}
-		when := fmt.Sprintf("expires on %s, in %d days", end.UTC().Format(time.DateOnly), int(left/(24*time.Hour)))
+		when := fmt.Sprintf("expires on %s, in %s", end.UTC().Format(time.DateOnly), english.Count(int(left/(24*time.Hour)), "day"))
 		if left <= 0 {
-			when = fmt.Sprintf("expired on %s, %d days ago", end.UTC().Format(time.DateOnly), int(-left/(24*time.Hour)))
+			when = fmt.Sprintf("expired on %s, %s ago", end.UTC().Format(time.DateOnly), english.Count(int(-left/(24*time.Hour)), "day"))
 		}
 		hint := fmt.Sprintf("in %s, keep a copy of the old CA certificate and create a new one for the same key: the certificates that the CA signed stay valid, and apply copies the new one to the hosts\n"+
 			"openssl x509 -in %[2]s-ca.crt -signkey %[4]s -days %[3]d -out %[2]s-ca.new && mv %[2]s-ca.new %[2]s-ca.crt",

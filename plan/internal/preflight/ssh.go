@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -54,7 +55,7 @@ func CheckSSH(_ *inventory.Inventory, host inventory.Host, o model.Observation) 
 		add("its sshd does not allow TCP forwarding, which kinstall needs to reach etcd and the API server", "AllowTcpForwarding", "DisableForwarding", "PermitOpen")
 	}
 	if o.SSH.SessionsNeeded > 0 {
-		add(fmt.Sprintf("its sshd allows %d sessions on a connection, and kinstall needs %d", o.SSH.Sessions, o.SSH.SessionsNeeded), "MaxSessions")
+		add(fmt.Sprintf("its sshd allows %s on a connection, and kinstall needs %d", english.Count(o.SSH.Sessions, "session"), o.SSH.SessionsNeeded), "MaxSessions")
 	}
 	return problems
 }
