@@ -39,8 +39,8 @@ type message struct {
 
 var word = regexp.MustCompile(`\pL\S*`)
 
-// says reports whether the text has more than three words. A shorter string is only a format, such
-// as "%s: %w", and need not be documented.
+// The method says reports whether the message has more than three words. A shorter string is only a
+// format, such as "%s: %w", and need not be documented.
 func (m message) says() bool { return len(word.FindAllString(m.text, -1)) > 3 }
 
 func (m message) pattern() *regexp.Regexp {
@@ -69,7 +69,7 @@ func messages(t *testing.T, roots ...string) []message {
 			}
 			for _, declared := range s.file.Decls {
 				var ok bool
-				if s.function, ok = declared.(*ast.FuncDecl); !ok { // a package-level variable
+				if s.function, ok = declared.(*ast.FuncDecl); !ok { // a declaration outside a function gets an empty placeholder function
 					s.function = &ast.FuncDecl{Name: ast.NewIdent("_"), Type: &ast.FuncType{Params: &ast.FieldList{}}}
 				}
 				ast.Inspect(declared, s.look)
@@ -131,15 +131,15 @@ func (s *source) look(node ast.Node) bool {
 			s.add(n.Results[0])
 		} else if len(n.Results) == 2 {
 			if change, ok := n.Results[0].(*ast.CompositeLit); ok && fmt.Sprint(change.Type) == "Change" {
-				s.add(n.Results[1]) // the error of a resource's Diff
+				s.add(n.Results[1]) // record the error that a resource's Diff method returns
 			}
 		}
 	}
 	return true
 }
 
-// add records the text of an expression as a message. If the expression has no such text itself,
-// add records the values that are assigned to the variables in it.
+// The method add records the text of an expression as a message. If that text is too short to be a
+// message, the method records the values that are assigned to the expression's variables instead.
 func (s *source) add(e ast.Expr) {
 	if s.note(e) {
 		return
@@ -160,8 +160,9 @@ func (s *source) note(e ast.Expr) bool {
 	return m.says()
 }
 
-// follow records the values that are assigned to a variable as messages. If the variable is a
-// function parameter, follow also records the arguments that callers in the same file pass for it.
+// The method follow records each value that is assigned to a variable as a message. If the variable
+// is a function parameter, the method also records the arguments that callers in the same file pass
+// for it.
 func (s *source) follow(variable string) {
 	takers := map[string]int{} // the parameter's position, by function name
 	takes := func(name string, f *ast.FuncType) {
@@ -204,7 +205,8 @@ func (s *source) follow(variable string) {
 
 var values = regexp.MustCompile(`%(\[\d+\])?[-+#]*[\d.]*[a-zA-Z]|\$\d`)
 
-// wording returns the text that an expression produces.
+// The function wording returns the text that an expression produces, with "…" in place of each
+// value that is known only at run time.
 func wording(e ast.Expr) string {
 	switch e := e.(type) {
 	case *ast.BasicLit:

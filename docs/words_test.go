@@ -17,7 +17,7 @@ var allowedWords = regexp.MustCompile(strings.Join([]string{
 	`Authorit(y|ies)`,                                 // exported Go names
 	"[\"`/:.]authorit(y|ies)|authorit(y|ies)[\"`:-]",  // step IDs and quoted attribute names
 	`authorities +=|Set authorities|kind authorities`, // the attribute of a signer block
-	`@cert-authority|unknown authority`,               // texts of OpenSSH and Go
+	`@cert-authority|unknown authority`,               // a keyword of OpenSSH and an error message of Go
 	`is started anew`,                                 // text in a script on the hosts; editing it would cause a change in every cluster
 }, "|"))
 

@@ -52,7 +52,8 @@ func (w *world) setAddons(t *testing.T, blocks ...string) {
 	w.write(t, rest+marker+strings.Join(blocks, ""))
 }
 
-// chart writes a chart with one template, and returns its addon block.
+// The method chart writes a Helm chart with one template, and returns an addon block that installs
+// it.
 func (w *world) chart(t *testing.T, name, template string, attributes ...string) string {
 	t.Helper()
 	w.put(t, name+"/Chart.yaml", []byte("apiVersion: v2\nname: "+name+"\nversion: 1.0.0\n"), 0o600)
@@ -60,7 +61,7 @@ func (w *world) chart(t *testing.T, name, template string, attributes ...string)
 	return fmt.Sprintf("addon %[1]q {\n  chart = %[1]q\n  namespace = %[1]q\n  %s\n}\n", name, strings.Join(attributes, "\n  "))
 }
 
-// manifest writes a manifest, and returns its addon block.
+// The method manifest writes a manifest file, and returns an addon block that installs it.
 func (w *world) manifest(t *testing.T, name, content string, attributes ...string) string {
 	t.Helper()
 	w.put(t, name+".yaml", []byte(content), 0o600)

@@ -42,7 +42,7 @@ addon "shop" {
 }
 `
 	w.edit(t, routesBlock, routesBlock+"\n"+addon)
-	w.edit(t, `images = { "kinstall.example/toolbox:1" = "toolbox.tar" }`, "") // the bundle contains this image
+	w.edit(t, `images = { "kinstall.example/toolbox:1" = "toolbox.tar" }`, "") // no longer needed, because the add-on lists the image and so the bundle gets it
 	tell(t, []chapter{
 		{"a bundle has everything for an air-gapped site", func(t *testing.T) {
 			w.mustRun(t, "bundle", w.inventory, "-out", "site")

@@ -38,8 +38,9 @@ import (
 // worldOutside is the IP address of the simulated workstation, as the lab's machines see it.
 const worldOutside = "10.89.0.254"
 
-// listen starts an HTTPS server on the simulated workstation. The receiver is the CA that issues
-// the server's certificate. listen returns the server's URL and a function that stops the server.
+// The method listen starts an HTTPS server on the simulated workstation. The receiver is the CA
+// that issues the server's certificate. The method returns the server's URL and a function that
+// stops the server.
 func (o *office) listen(t *testing.T, w *world, handler http.Handler) (url string, end func()) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -149,7 +150,7 @@ func (g *guard) ServeHTTP(response http.ResponseWriter, request *http.Request) {
 	_ = json.NewEncoder(response).Encode(review)
 }
 
-// users returns the distinct users in the recorded reviews.
+// The method users returns the distinct user names in the recorded reviews.
 func (g *guard) users() []string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -161,7 +162,7 @@ func (g *guard) users() []string {
 	return slices.Compact(users)
 }
 
-// bearer returns an API client that uses a bearer token.
+// The method bearer returns an API client that authenticates with a bearer token.
 func (w *world) bearer(t *testing.T, token string) client.Interface {
 	t.Helper()
 	c, err := client.NewForConfig(&rest.Config{Host: "https://10.89.0.11:6443", BearerToken: token, Timeout: 10 * time.Second,
@@ -181,7 +182,7 @@ func whoami(ctx context.Context, somebody client.Interface) (user string, groups
 	return review.Status.UserInfo.Username, review.Status.UserInfo.Groups, nil
 }
 
-// block returns the text of a top-level block of the inventory.
+// The method block returns the text of a top-level block of the inventory.
 func (w *world) block(t *testing.T, name string) string {
 	t.Helper()
 	_, rest, begins := strings.Cut(w.inventoryText(t), "\n"+name+" {\n")

@@ -16,15 +16,16 @@ import (
 	"time"
 )
 
-// office is a CA of a simulated organization.
+// The type office holds a certificate and its key. It usually represents a CA of a simulated
+// organization.
 type office struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-// appoint issues a certificate with a new key. If isCA is true, the result is an intermediate CA;
-// otherwise it is a client certificate. The receiver signs the certificate. With a nil receiver,
-// the certificate is self-signed, which creates a root CA.
+// The method appoint issues a certificate with a new key. If isCA is true, the result is an
+// intermediate CA; otherwise it is a client certificate. The receiver signs the certificate. With a
+// nil receiver, the certificate is self-signed, which creates a root CA.
 func (o *office) appoint(t *testing.T, subject pkix.Name, isCA bool) *office {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

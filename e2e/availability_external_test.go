@@ -62,8 +62,8 @@ func TestAvailabilityExternal(t *testing.T) {
 	})
 }
 
-// leads configures the external HAProxy to forward to the API servers on the given hosts. HAProxy
-// checks API server readiness in the same way as kinstall's own load balancers.
+// The method leads configures the external HAProxy to forward to the API servers on the given
+// hosts. HAProxy checks API server readiness in the same way as kinstall's own load balancers.
 func (w *world) leads(t *testing.T, to ...string) {
 	t.Helper()
 	var b strings.Builder

@@ -16,8 +16,8 @@ import (
 // localBalancer is the API address on each node with the "local" load balancer.
 const localBalancer = "127.0.0.1:7443"
 
-// asker runs a client program that sends ten requests per second, each over a new connection. The
-// program is built once per test.
+// The type asker runs a client program that sends ten requests per second, each over a new
+// connection. The program is built once per test.
 type asker struct {
 	w      *world
 	binary string
@@ -34,7 +34,7 @@ func newAsker(t *testing.T, w *world) asker {
 	return p
 }
 
-// place copies the program to a machine.
+// The method place copies the client program to a machine.
 func (p asker) place(t *testing.T, machine string) {
 	t.Helper()
 	binary, err := os.Open(p.binary)
@@ -49,7 +49,7 @@ func (p asker) place(t *testing.T, machine string) {
 	}
 }
 
-// asked is the result of the requests to one server.
+// The type asked holds the result of the requests to one server.
 type asked struct {
 	what          string
 	count, failed int
@@ -67,9 +67,9 @@ func (a asked) String() string {
 	return fmt.Sprintf("%s: %d of %d requests lost, at 10 a second; the longest time without an answer %.1f s", a.what, a.failed, a.count, a.away)
 }
 
-// from starts a client that sends requests to an address. The client runs on the given machine, or
-// on the simulated workstation if the machine name is "". The returned function stops the client
-// and returns the result.
+// The method from starts a client that sends requests to an address. The client runs on the given
+// machine, or on the simulated workstation if the machine name is "". The returned function stops
+// the client and returns the result.
 func (p asker) from(t *testing.T, what, machine, name, address string) func() asked {
 	t.Helper()
 	var client *exec.Cmd
@@ -111,7 +111,7 @@ func (p asker) from(t *testing.T, what, machine, name, address string) func() as
 	}
 }
 
-// lossless fails the test if any request failed.
+// The method lossless fails the test if any request failed.
 func (a asked) lossless(t *testing.T) {
 	t.Helper()
 	for _, l := range a.lost {
@@ -122,8 +122,9 @@ func (a asked) lossless(t *testing.T) {
 	}
 }
 
-// losesNoneAfter fails the test if a request that started after the power cut failed. A few
-// requests in flight may fail, because a TCP load balancer cannot replay them to another server.
+// losesNoneAfter fails the test if any request was sent after the power cut and was lost. A few
+// requests that were already in flight may be lost, because a TCP load balancer cannot replay them
+// to another server.
 func (a asked) losesNoneAfter(t *testing.T, cut time.Time) {
 	t.Helper()
 	inFlight := 0
@@ -135,13 +136,13 @@ func (a asked) losesNoneAfter(t *testing.T, cut time.Time) {
 			t.Logf("%s: in flight, begun %.3f s before: %s", a.what, cut.Sub(l.begun).Seconds(), l.cause)
 		}
 	}
-	if inFlight > 3 { // about the number of requests that one API server receives in a second
+	if inFlight > 3 { // 3 is about the number of requests that one API server receives per second
 		t.Errorf("%s: %d requests were in flight", a.what, inFlight)
 	}
 }
 
-// refused counts the connection errors that a node's kubelet and kube-proxy logged since the given
-// time.
+// The method refused counts the connection errors that a node's kubelet and kube-proxy logged since
+// the given time.
 func (w *world) refused(t *testing.T, node, since string) int {
 	t.Helper()
 	n, err := strconv.Atoi(w.ssh(t, node, fmt.Sprintf(
@@ -157,8 +158,8 @@ func (w *world) now(t *testing.T, machine string) string {
 	return w.ssh(t, machine, "date '+%Y-%m-%d %H:%M:%S'")
 }
 
-// back checks that a control-plane node has recovered: its API server responds and its node is
-// Ready. It returns "" on success, or else a description of the check that failed.
+// The method back checks that a control-plane node has recovered: its API server responds and its
+// node is Ready. It returns "" on success, or else a description of the check that failed.
 func (w *world) back(t *testing.T, host string, since time.Time) string {
 	t.Helper()
 	server := "https://" + net.JoinHostPort(addresses[host], "6443")

@@ -159,7 +159,8 @@ func (w *world) whoHolds(t *testing.T) string {
 	return strings.Join(holders, " ")
 }
 
-// holder returns "" if only this host has the virtual IP. Use it as a condition in [eventually].
+// The method holder returns "" if only the given host has the virtual IP. Use it as a condition in
+// [eventually].
 func (w *world) holder(t *testing.T, host string) string {
 	t.Helper()
 	if holders := w.whoHolds(t); holders != host {
@@ -175,8 +176,8 @@ func (w *world) holds(t *testing.T, host string) {
 	}
 }
 
-// stays checks that a host keeps the virtual IP for ten seconds, and that no request fails during
-// that time.
+// The method stays checks that a host keeps the virtual IP for ten seconds, and that no request
+// fails during that time.
 func (w *world) stays(t *testing.T, host string) {
 	t.Helper()
 	w.holds(t, host)
@@ -285,8 +286,9 @@ func (w *world) watchThrough(t *testing.T, address string) func() time.Duration 
 	}
 }
 
-// refuses checks that apply fails without an outage when nginx rejects its configuration. To cause
-// the rejection, it adds an invalid configuration file that kinstall does not manage.
+// The method refuses checks that apply fails without an outage when nginx rejects its
+// configuration. To cause the rejection, it adds an invalid configuration file that kinstall does
+// not manage.
 func (w *world) refuses(t *testing.T) {
 	const config = "/etc/nginx/stream.d/kinstall.conf"
 	on := "emei"

@@ -45,7 +45,8 @@ func TestBenchmarkWorker(t *testing.T) {
 // switchPort is the interface that connects the simulated workstation to the lab's network.
 const switchPort = "br0"
 
-// sent returns the number of bytes that the simulated workstation has sent to the machines.
+// The method sent returns the number of bytes that the simulated workstation has sent to the
+// machines.
 func (w *world) sent(t *testing.T) int64 {
 	t.Helper()
 	var links []struct {

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// way holds the measured throughput and latency between two hosts, or between two pods on different
-// hosts.
+// The type way holds the measured throughput and latency between two hosts, or between two pods on
+// different hosts.
 type way struct {
 	megabytes   float64 // throughput of one TCP connection, in MB/s
 	median, p99 float64 // round-trip time of one byte, in microseconds

@@ -166,14 +166,15 @@ func lastReport(t *testing.T, printed string) (report struct{ Connections, Execs
 	return report
 }
 
-// kubeadm runs kubeadm over SSH, one control-plane node at a time, as its documentation describes.
+// The type kubeadm runs the kubeadm command over SSH, on one node at a time, as kubeadm's
+// documentation describes.
 type kubeadm struct {
 	w          *world
 	version    string // the Kubernetes version
 	joinScript string // the join command for a worker
 }
 
-// mirrored returns the path of a file in the mirror.
+// The function mirrored returns the path of a file in the lab's download mirror.
 func mirrored(w *world, format string, args ...any) string {
 	return filepath.Join(w.mirror.Dir, fmt.Sprintf(format, args...))
 }
@@ -276,13 +277,13 @@ systemctl daemon-reload; systemctl enable kubelet.service; systemctl start conta
 	k.write(t, host, "/root/kubeadm.yaml", fmt.Sprintf(benchConfig, k.version))
 }
 
-// binary returns the path of a Kubernetes binary in the mirror.
+// The method binary returns the path of a Kubernetes binary in the mirror.
 func (k *kubeadm) binary(name string) string {
 	return mirrored(k.w, "dl.k8s.io/release/v%s/bin/linux/amd64/%s", k.version, name)
 }
 
-// images loads the control-plane images on a machine, and tags all images with the names that
-// kubeadm expects.
+// The method images loads the control-plane images on a machine, and tags all images with the names
+// that kubeadm expects.
 func (k *kubeadm) images(t *testing.T, host string) {
 	t.Helper()
 	v := components.Default()
@@ -377,7 +378,7 @@ func (k *kubeadm) init(t *testing.T) time.Duration {
 	return took
 }
 
-// join joins a control-plane node.
+// The method join adds a control-plane node to the cluster, and returns how long that took.
 func (k *kubeadm) join(t *testing.T, host string) time.Duration {
 	_, took := k.timed(t, host, k.joinScript+" --control-plane --certificate-key 1fce5d24e8a1ba2f0a1e7ba04b1d5d8d0a6f9f4c6d6b1f6f3a8d6c1e0b9a8f7e")
 	return took

@@ -12,9 +12,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// timeline returns a table of when the steps of an apply -json ran, in the order of their ends.
-// Each service and each health check has its own row, and other steps have one row for each kind.
-// The health checks (gate:) only wait, so their rows show the start-up time of etcd and Kubernetes.
+// The function timeline turns the output of `apply -json` into a table of start and end times,
+// sorted by end time. Each service and each health check has its own row. The other steps are
+// grouped into one row per resource kind. The health checks (rows that start with "gate:") only
+// wait, so their rows show the start-up time of etcd and Kubernetes.
 func timeline(t *testing.T, apply result) string {
 	t.Helper()
 	type span struct{ start, firstEnd, lastEnd float64 }

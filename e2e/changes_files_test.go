@@ -52,8 +52,8 @@ api_server {
 	profile := func(name string) string {
 		return "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\nprofiles:\n- schedulerName: default-scheduler\n- schedulerName: " + name + "\n"
 	}
-	// schedules checks that the scheduler assigns a node to a pod that uses the given scheduler
-	// profile. The pod does not have to start.
+	// The function schedules checks that the scheduler assigns a node to a pod that uses the given
+	// scheduler profile. The pod does not have to start.
 	schedules := func(t *testing.T, pod, profile string) {
 		t.Helper()
 		w.create(t, fmt.Sprintf("apiVersion: v1\nkind: Pod\nmetadata: {name: %s}\nspec:\n  schedulerName: %s\n  containers: [{name: a, image: none, imagePullPolicy: Never}]\n", pod, profile))

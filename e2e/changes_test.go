@@ -62,8 +62,7 @@ func TestChanges(t *testing.T) {
 	}
 }
 
-// background is a kinstall process, or another program on the simulated workstation, that runs
-// concurrently with the test.
+// The type background is a kinstall process that runs concurrently with the test.
 type background struct {
 	*exec.Cmd
 	stdout, stderr output
@@ -71,7 +70,7 @@ type background struct {
 	ended          chan error
 }
 
-// output is what a program has printed so far.
+// The type output collects a program's output. It can be read while the program runs.
 type output struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -127,8 +126,8 @@ func (b *background) wait(t *testing.T) result {
 	return r
 }
 
-// holds waits until a command succeeds on one of the machines, and returns that machine. The test
-// fails if the background process exits first.
+// The function holds waits until a command succeeds on one of the machines, and returns that
+// machine. The test fails if the background process exits first.
 func holds(t *testing.T, w *world, b *background, limit time.Duration, machines []string, command string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
@@ -204,11 +203,11 @@ func soundCluster(t *testing.T, w *world) {
 // leftovers is a shell command that lists the temporary files that kinstall has left on a machine.
 const leftovers = `ls -d /var/tmp/*kinstall* 2>/dev/null || true; find / -xdev \( -path /proc -o -path /sys -o -path /run -o -path /var/lib/containerd -o -path /var/lib/kubelet/pods \) -prune -o -name '.kinstall.*' -print; find /var/lib/kinstall/backup -name '*.new' -print 2>/dev/null || true`
 
-// serves checks that all nodes, API servers and etcd members are healthy.
+// The function serves checks that all nodes, API servers and etcd members are healthy.
 func serves(t *testing.T, w *world) {
 	t.Helper()
 	eventually(t, 30*time.Second, "all serves", func() string {
-		r := w.kubectl(t, "get", "nodes", "--no-headers") // through the balancer
+		r := w.kubectl(t, "get", "nodes", "--no-headers") // this request goes through the load balancer
 		if r.code != 0 {
 			return r.String()
 		}
@@ -233,8 +232,8 @@ func serves(t *testing.T, w *world) {
 // so it changes at every restart.
 var whichProcess = regexp.MustCompile(`"started": "[^"]*"`)
 
-// states returns each host's state file. The "started" fields are emptied, so that a restart alone
-// does not make two states differ.
+// The function states returns each host's state file. The "started" fields are emptied, so that a
+// restart alone does not make two states differ.
 func states(t *testing.T, w *world) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -244,13 +243,14 @@ func states(t *testing.T, w *world) map[string]string {
 	return all
 }
 
-// restarted lists the processes that were restarted, as "HOST NAME".
+// The function restarted compares two results of [processes]. It returns the processes that were
+// restarted in between, each as "HOST NAME".
 func restarted(before, now map[string]string) []string {
 	var all []string
 	for _, pair := range [][2]map[string]string{{before, now}, {now, before}} {
 		for process := range pair[0] {
 			if _, same := pair[1][process]; !same {
-				f := strings.Fields(process) // HOST NAME PID START
+				f := strings.Fields(process) // the fields are host, process name, PID and start time
 				all = append(all, f[0]+" "+f[1])
 			}
 		}
@@ -302,8 +302,8 @@ func rollsBack(t *testing.T, w *world, changes ...brokenChange) {
 	}
 }
 
-// refusal checks the result of applying a broken change. The apply must report the cause, restart
-// the component on only one machine, and roll the change back there.
+// The function refusal checks the result of applying a broken change. The apply must report the
+// cause, restart the component on only one machine, and roll the change back there.
 func refusal(t *testing.T, w *world, r result, before, remembered map[string]string, program, says, hint string) {
 	t.Helper()
 	shown := strings.Join(strings.Fields(r.stderr+r.stdout), " ")
@@ -451,7 +451,7 @@ func (p *poller) String() string {
 	return fmt.Sprintf("%s: %d of %d requests lost, away for %.1f s", p.name, len(p.Lost), p.Asked, p.Away().Seconds())
 }
 
-// starts returns the start time of a process on each machine.
+// The function starts returns the start time of the program's process on each machine.
 func starts(t *testing.T, w *world, machines []string, program string) map[string]time.Time {
 	t.Helper()
 	all := map[string]time.Time{}
@@ -526,7 +526,7 @@ func goodAPIServers(t *testing.T, w *world) {
 	client := w.poll(t, "through the balancer", addresses["emei"]+":8443", "/version")
 	var servers []func() *poller
 	for _, host := range masters {
-		servers = append(servers, w.poll(t, host, addresses[host]+":6443", "/version")) // not /readyz, which fails during shutdown while the server still handles requests
+		servers = append(servers, w.poll(t, host, addresses[host]+":6443", "/version")) // poll /version, because /readyz fails during shutdown while the server still handles requests
 	}
 	begin := time.Now()
 	r := w.apply(t)
@@ -615,7 +615,7 @@ func pulledCable(t *testing.T, w *world) {
 	w.edit(t, "\nkubelet {", "\nkubelet {\n  args = { v = \"4\" }")
 	before := processes(t, w)
 	b := w.begin(t, "apply", "-yes", w.inventory)
-	// The kubelet is about to be restarted, or is being restarted.
+	// Wait until wudang has the new unit file. Its kubelet is then restarting, or about to restart.
 	holds(t, w, b, 2*time.Minute, []string{"wudang"}, hasText("/etc/systemd/system/kubelet.service", "--v=4"))
 	const holder = "cat /run/kinstall.lock.writers"
 	held := w.ssh(t, "wudang", holder)
@@ -709,8 +709,8 @@ func served(t *testing.T, w *world) map[string]string {
 	return all
 }
 
-// renewal changes the inventory so that all leaf certificates are due for renewal. It then checks
-// that apply renews them without losing a request.
+// The function renewal changes the inventory so that all leaf certificates are due for renewal. It
+// then checks that apply renews them without losing a request.
 func renewal(t *testing.T, w *world) {
 	w.edit(t, "endpoint = ", "cert_validity     = \"17520h\"\n  cert_renew_before = \"9000h\"\n  endpoint = ")
 	before := served(t, w)

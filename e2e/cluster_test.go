@@ -55,8 +55,8 @@ func TestCluster(t *testing.T) {
 	})
 }
 
-// listing is a command that prints every path that kinstall could have changed on a machine, with
-// its modification time.
+// The constant listing is a shell command that prints every path that kinstall could have changed
+// on a machine, with its modification time.
 const listing = `find / -xdev \( -path /proc -o -path /sys -o -path /run -o -path /var/log -o -path /tmp -o -path /var/tmp \) -prune -o -printf '%p %m %u %s %T@\n' 2>/dev/null | sort; ls -A /tmp /var/tmp`
 
 func planChangesNothing(t *testing.T, w *world) {
@@ -291,7 +291,8 @@ func etcdRefuses(t *testing.T, w *world) {
 	}
 }
 
-// processes returns the PIDs and start times of the components, to detect restarts.
+// The function processes returns the PIDs and start times of the components. Tests compare the
+// results to detect restarts.
 func processes(t *testing.T, w *world) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -330,11 +331,12 @@ func secondApply(t *testing.T, w *world) {
 
 func drift(t *testing.T, w *world) {
 	before := processes(t, w)
-	w.ssh(t, "shaolin", "echo '# by hand' >> /etc/sysctl.d/99-kinstall.conf")      // a file
-	w.ssh(t, "wudang", "chmod 0644 /etc/kubernetes/pki/apiserver-etcd-client.key") // a mode
-	w.ssh(t, "huashan", "systemctl disable kubelet.service")                       // a unit
-	w.mustKubectl(t, "label", "node", "huashan", "zone=south", "--overwrite")      // a label
-	w.ssh(t, "emei", "chmod 0700 /opt/cni/bin")                                    // a directory
+	// Manually change a file, a file mode, a unit, a label and a directory.
+	w.ssh(t, "shaolin", "echo '# by hand' >> /etc/sysctl.d/99-kinstall.conf")
+	w.ssh(t, "wudang", "chmod 0644 /etc/kubernetes/pki/apiserver-etcd-client.key")
+	w.ssh(t, "huashan", "systemctl disable kubelet.service")
+	w.mustKubectl(t, "label", "node", "huashan", "zone=south", "--overwrite")
+	w.ssh(t, "emei", "chmod 0700 /opt/cni/bin")
 	want := []string{
 		"cluster api ~ node huashan",
 		"emei ~ directory /opt/cni/bin",
@@ -514,9 +516,9 @@ func powerCut(t *testing.T, w *world) {
 	}
 }
 
-// healthy checks a control-plane node after a power cut: its API server, etcd member, kubelet,
-// static pods and pod network. It returns the first failure, or "". It ignores any status that is
-// older than the given time.
+// The function healthy checks a control-plane node after a power cut: its API server, etcd member,
+// kubelet, static pods and pod network. It returns the first failure, or "". A status that is older
+// than the given time counts as a failure.
 func healthy(t *testing.T, w *world, host string, since time.Time) string {
 	address := addresses[host]
 	if r := w.kubectl(t, "--server", "https://"+address+":6443", "get", "--raw", "/readyz"); r.stdout != "ok" {
@@ -554,7 +556,8 @@ func healthy(t *testing.T, w *world, host string, since time.Time) string {
 	return ""
 }
 
-// after reports whether an RFC 3339 timestamp from the API is later than the given time.
+// The function after reports whether an RFC 3339 timestamp from the API is later than the given
+// time.
 func after(written string, than time.Time) bool {
 	at, err := time.Parse(time.RFC3339, written)
 	return err == nil && at.After(than)

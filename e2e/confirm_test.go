@@ -44,8 +44,8 @@ const (
 	goodSubnet = `pod_subnet = "10.77.20.0/24"`
 	badSubnet  = `pod_subnet = "10.77.5.0/24"` // if songshan gets this subnet, taishan routes replies for kinstall to songshan
 
-	// undoing is a shell command that lists the files that the automatic rollback has left on a
-	// host.
+	// The constant undoing is a shell command that lists the files and units that the automatic
+	// rollback has left on a host.
 	undoing = `ls /var/lib/kinstall/revert/*/armed /var/lib/kinstall/revert/*/reverting /etc/systemd/system/kinstall-revert.service /etc/systemd/system/sysinit.target.wants/kinstall-revert.service 2>/dev/null; systemctl list-units --no-legend --state=active,activating,failed 'kinstall-revert*'`
 )
 
@@ -87,7 +87,7 @@ func (s confirmStory) fromBare(t *testing.T) {
 	t.Logf("from bare in %s, with %s sessions on taishan: %s", r.elapsed, sessions, r.stdout[strings.LastIndex(strings.TrimSpace(r.stdout), "\n")+1:])
 }
 
-// undone checks that an apply failed and that the host rolled the change back.
+// The method undone checks that an apply failed and that the host rolled the change back.
 func (s confirmStory) undone(t *testing.T, r result, want ...string) {
 	t.Helper()
 	said := strings.Join(strings.Fields(r.stdout+r.stderr), " ")
@@ -121,7 +121,7 @@ func (s confirmStory) route(t *testing.T) {
 	s.unchanged(t)
 }
 
-// reachable returns an error if a connection to taishan can't be opened within a second.
+// The method reachable returns an error if a connection to taishan can't be opened within a second.
 func (s confirmStory) reachable(t *testing.T) error {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
@@ -170,9 +170,9 @@ func (s confirmStory) crash(t *testing.T) {
 	})
 }
 
-// rule checks that a host rolls back a firewall rule that blocks SSH. No inventory can express such
-// a rule, so this test starts TestDropPort22 on the simulated workstation, which calls the executor
-// directly.
+// The method rule checks that a host rolls back a firewall rule that blocks SSH. No inventory can
+// express such a rule. The method therefore runs TestDropPort22 on the simulated workstation, and
+// that test calls the executor directly.
 func (s confirmStory) rule(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {

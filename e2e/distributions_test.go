@@ -42,7 +42,7 @@ func TestDistributions(t *testing.T) {
 		return slices.Sorted(strings.SplitSeq(w.ssh(t, host, machineScript), "\n"))
 	}
 	var firewalld string
-	var before []string // the initial state of a Debian-family machine
+	var before []string // the state of hengshan before the installation
 	tell(t, []chapter{
 		{"before, the firewalls let in nothing but SSH", func(t *testing.T) {
 			for host, address := range map[string]string{"emei": "10.88.0.13:8443", "wudang": "10.88.0.12:8443"} {

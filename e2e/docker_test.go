@@ -107,11 +107,11 @@ func TestDockerFlannel(t *testing.T) {
 
 const (
 	flannelBlock = "network \"flannel\" {\n  store = \"etcd\"\n}"
-	aloneRole    = "roles          = [\"container\"]\n  pod_subnet     = \"10.1.10.0/24\"" // in taishan's host block
+	aloneRole    = "roles          = [\"container\"]\n  pod_subnet     = \"10.1.10.0/24\"" // this text is part of taishan's host block
 	memberRole   = "roles          = [\"container\", \"etcd\"]\n  pod_subnet     = \"10.1.10.0/24\""
 )
 
-// leases compares flannel's leases in etcd with the plan, and checks the MTU for VXLAN.
+// The method leases compares flannel's leases in etcd with the plan, and checks the MTU for VXLAN.
 func (s *dockerStory) leases(t *testing.T) {
 	compareLeases(t, s.world, "taishan", s.subnets, map[string]string{
 		"taishan": "10.90.0.11", "songshan": "10.90.0.12", "heng": "10.90.0.13", "alpha": "10.90.0.14",
@@ -147,7 +147,8 @@ func (s *dockerStory) withoutEtcd(t *testing.T) {
 	s.nothingToDo(t)
 }
 
-// withEtcdAgain switches back to flannel, with health checks between the hosts.
+// withEtcdAgain switches from routes back to flannel with etcd. Docker and the containers must not
+// restart.
 func (s *dockerStory) withEtcdAgain(t *testing.T) {
 	s.edit(t, "network \"routes\" {\n  mtu = 1450\n}", flannelBlock)
 	s.edit(t, aloneRole, memberRole)
@@ -215,8 +216,8 @@ type dockerStory struct {
 	subnets map[string]string // the planned container subnet of each host
 	tunnels bool              // the network uses tunnels instead of routes
 	unit    string            // the systemd unit of the network's daemon, if there is one
-	// learning is the time that the other hosts may take to learn the route to a newly started
-	// host.
+	// The field learning is the time that the other hosts may take to learn the route to a newly
+	// started host.
 	learning time.Duration
 }
 
@@ -225,8 +226,8 @@ func (s *dockerStory) hosts() []string { return slices.Sorted(maps.Keys(s.subnet
 // gateway returns the first address of a subnet, which is the address of docker0.
 func gateway(subnet string) string { return strings.TrimSuffix(subnet, "0/24") + "1" }
 
-// server is a shell command that starts the test container on a host. The container is an HTTP
-// server that returns 50 MB of data, the digest of that data, and the client's address.
+// The constant server is a shell command that starts the test container on a host. The container is
+// an HTTP server that returns 50 MB of data, the digest of that data, and the client's address.
 const server = `docker run --detach --name server kinstall.example/toolbox:1 sh -c '
 mkdir -p /www/cgi-bin
 dd if=/dev/urandom of=/www/data bs=1M count=50 2>/dev/null
@@ -253,7 +254,7 @@ func (s *dockerStory) fromBare(t *testing.T) {
 	}
 }
 
-// bridges compares Docker's bridge network with the plan.
+// The method bridges compares Docker's bridge network on each host with the plan.
 func (s *dockerStory) bridges(t *testing.T) {
 	t.Helper()
 	for host, subnet := range s.subnets {
@@ -264,7 +265,8 @@ func (s *dockerStory) bridges(t *testing.T) {
 	}
 }
 
-// addresses waits until all servers respond, and returns their addresses by host.
+// The method addresses waits until the test container on each host responds, and returns the
+// containers' IP addresses by host.
 func (s *dockerStory) addresses(t *testing.T) map[string]string {
 	t.Helper()
 	found := map[string]string{}
@@ -290,8 +292,8 @@ func (s *dockerStory) addresses(t *testing.T) map[string]string {
 // has to enable forwarding itself.
 func (s *dockerStory) reachEachOther(t *testing.T) { s.reach(t, true) }
 
-// reach checks that the containers on all hosts can reach each other. If the argument "transfer" is
-// true, each container also downloads 50 MB from each other container.
+// The method reach checks that the containers on all hosts can reach each other. If the argument
+// "transfer" is true, each container also downloads 50 MB from each other container.
 func (s *dockerStory) reach(t *testing.T, transfer bool) {
 	t.Helper()
 	addresses := s.addresses(t)
@@ -322,7 +324,7 @@ func (s *dockerStory) reach(t *testing.T, transfer bool) {
 		}
 	}
 	if s.tunnels {
-		return // skip the rest: with tunnels, a host has an address in the pod network, so it can reach containers
+		return // with tunnels, hosts can reach all containers, so the checks below don't apply
 	}
 	// A container can reach a host. A host can reach another host's containers only through
 	// published ports, so its ping must fail.
@@ -334,8 +336,8 @@ func (s *dockerStory) reach(t *testing.T, transfer bool) {
 	}
 }
 
-// daemons returns the PIDs of dockerd and of the containers on each host. Tests compare the results
-// to detect restarts.
+// The method daemons returns the PIDs of dockerd and of the containers on each host. Tests compare
+// the results to detect restarts.
 func (s *dockerStory) daemons(t *testing.T) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -484,7 +486,7 @@ func (s *dockerStory) otherSubnet(t *testing.T) {
 	s.nothingToDo(t)
 }
 
-// planned returns the subnets in the lock file.
+// The method planned returns the subnets in the lock file.
 func (s *dockerStory) planned(t *testing.T) map[string]string {
 	t.Helper()
 	_, lock, diags := inventory.Load(s.inventory, inventory.Options{Vars: map[string]string{"lab": s.lab.OperatorDir(), "mirror": s.mirror.Dir}})

@@ -87,7 +87,7 @@ func TestEarlierVersionsUpgrade(t *testing.T) {
 
 	w.kinstall = today
 	w.edit(t, fmt.Sprintf("%q", before.Kubernetes), fmt.Sprintf("%q", after.Kubernetes))
-	w.edit(t, fmt.Sprintf("  version = %q\n", before.Etcd), "") // use the default
+	w.edit(t, fmt.Sprintf("  version = %q\n", before.Etcd), "") // remove the version, so that etcd is upgraded to the default version
 	r := w.apply(t)
 	seen := api()
 	t.Logf("upgraded in %s; %s", r.elapsed.Round(100*time.Millisecond), seen)

@@ -16,7 +16,7 @@ import (
 // encryptionConfig is the path of the API servers' EncryptionConfiguration.
 const encryptionConfig = "/etc/kubernetes/encryption/config.yaml"
 
-// treasure is the content of each of the test's Secrets.
+// The constant treasure is the text that each of the test's Secrets contains.
 const treasure = "open sesame"
 
 // storedSecrets returns the raw values of all Secrets in etcd, by key.
@@ -36,8 +36,9 @@ func (w *world) storedSecrets(t *testing.T) map[string][]byte {
 	return values
 }
 
-// reader starts a client that reads Secrets through the load balancer, at most ten times per
-// second. The returned function stops the client, and returns the number of reads and the failures.
+// The method reader starts a client that reads Secrets through the load balancer, at most ten times
+// per second. The returned function stops the client, and returns the number of reads and the
+// failures.
 func (w *world) reader(t *testing.T) func() (reads int, lost []string) {
 	t.Helper()
 	header := "Authorization: Bearer " + w.mustKubectl(t, "create", "token", "reader", "--duration", "2h")
@@ -90,8 +91,8 @@ func TestEncryption(t *testing.T) {
 		}
 		w.create(t, manifests.String())
 	}
-	// lie counts the Secrets in etcd by their encryption. It returns how many stored values start
-	// with the given prefix, and how many do not. With the prefix "", the first number counts the
+	// The function lie counts the Secrets in etcd. It returns how many stored values start with the
+	// given encryption prefix, and how many do not. With the prefix "", the first number counts the
 	// unencrypted Secrets.
 	lie := func(t *testing.T, prefix string) (under, others int) {
 		t.Helper()
@@ -122,7 +123,7 @@ func TestEncryption(t *testing.T) {
 			}
 		}
 	}
-	// watched calls do() while clients send requests. No request may fail.
+	// The function watched calls do() while clients send requests. No request may fail.
 	watched := func(t *testing.T, do func()) {
 		t.Helper()
 		asked := p.from(t, "through the balancer", "", "kubernetes.default.svc", net.JoinHostPort(addresses["emei"], "8443"))

@@ -36,7 +36,7 @@ func TestExamples(t *testing.T) {
 		files = append(files, found...)
 	}
 	for _, file := range files {
-		if strings.HasSuffix(file, ".lock.hcl") { // a lock file from an earlier run of the example
+		if strings.HasSuffix(file, ".lock.hcl") { // skip a lock file that an earlier run of the example left
 			continue
 		}
 		name := strings.TrimSuffix(filepath.Base(file), ".hcl")

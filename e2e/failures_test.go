@@ -47,7 +47,8 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-// fails checks a result's exit code, and that its output contains the texts.
+// The function fails checks that a command exited with the given code and printed all the given
+// texts.
 func fails(t *testing.T, r result, code int, texts ...string) {
 	t.Helper()
 	if r.code != code {
@@ -60,7 +61,7 @@ func fails(t *testing.T, r result, code int, texts ...string) {
 	}
 }
 
-// untouched calls f and checks that no file on the machine changes.
+// The function untouched calls f and checks that no file on the machine changes.
 func untouched(t *testing.T, w *world, f func()) {
 	t.Helper()
 	before := w.ssh(t, "taishan", listing)
@@ -228,7 +229,7 @@ func locked(t *testing.T, w *world) {
 	}
 }
 
-// afterwards applies the valid inventory after the failure tests have run.
+// The function afterwards applies the valid inventory. It runs after the failure tests.
 func afterwards(t *testing.T, w *world) {
 	var state fact.State
 	if err := json.Unmarshal([]byte(w.ssh(t, "taishan", "cat "+fact.StatePath)), &state); err != nil {
@@ -241,7 +242,7 @@ func afterwards(t *testing.T, w *world) {
 	}
 	r := w.apply(t)
 	for _, change := range changed(r.stdout) {
-		fields := strings.Fields(change) // HOST SIGN KIND NAME
+		fields := strings.Fields(change) // the fields are host, action symbol, resource kind and name
 		if state.Resources[fields[2]+":"+fields[3]] != nil && fields[0] == "taishan" {
 			t.Errorf("done before, and done again: %s", change)
 		}

@@ -85,9 +85,9 @@ func lookAt(t *testing.T, w *world, host string) hardeningtest.Seen {
 	return seen
 }
 
-// benchmark checks the real processes and files on two hosts against the CIS hardening rules. The
-// argument "waived" lists the rules that the lab cannot meet: each key is the text of a rule's
-// Demand field, and each value is the reason.
+// The function benchmark checks the real processes and files on two hosts against the CIS hardening
+// rules. The argument "waived" lists the rules that the lab cannot meet: each key is the text of a
+// rule's Demand field, and each value is the reason.
 func benchmark(t *testing.T, w *world, waived map[string]string) {
 	programs := map[string][]string{
 		"shaolin": {hardening.APIServer, hardening.ControllerManager, hardening.Etcd, hardening.Scheduler, hardening.Kubelet, hardening.KubeProxy},

@@ -42,7 +42,7 @@ type hostsStory struct {
 	blocks map[string]string // the host blocks that were removed from the inventory, by host name
 }
 
-// remove takes a host's block out of the inventory.
+// The method remove deletes a host's block from the inventory, and saves it for [hostsStory.add].
 func (s *hostsStory) remove(t *testing.T, host string) {
 	t.Helper()
 	all, rest := s.without(t, host)
@@ -50,7 +50,7 @@ func (s *hostsStory) remove(t *testing.T, host string) {
 	s.write(t, rest)
 }
 
-// add restores a host's block in the inventory.
+// The method add appends a previously removed host block to the inventory.
 func (s *hostsStory) add(t *testing.T, host string) {
 	t.Helper()
 	all, err := os.ReadFile(s.inventory)
@@ -60,7 +60,7 @@ func (s *hostsStory) add(t *testing.T, host string) {
 	s.write(t, string(all)+"\n"+s.blocks[host])
 }
 
-// settled checks that exactly these nodes are Ready, and that the plan is empty.
+// The method settled waits until exactly the given nodes are Ready and the plan is empty.
 func (s *hostsStory) settled(t *testing.T, want ...string) {
 	t.Helper()
 	slices.Sort(want)
@@ -85,13 +85,13 @@ func (s *hostsStory) settled(t *testing.T, want ...string) {
 	})
 }
 
-// starts returns a host's component processes with their start times.
+// The method starts returns a host's component processes with their start times.
 func (s *hostsStory) starts(t *testing.T, host string) string {
 	t.Helper()
 	return s.ssh(t, host, `for p in etcd kube-apiserver kube-controller-manager kube-scheduler kubelet kube-proxy containerd; do for pid in $(pidof $p); do echo "$p $(cut -d' ' -f22 /proc/$pid/stat)"; done; done`)
 }
 
-// pods counts the deployment's running pods by node.
+// The method pods counts the deployment's ready pods by node.
 func (s *hostsStory) pods(t *testing.T) map[string]int {
 	t.Helper()
 	found := map[string]int{}
@@ -103,7 +103,7 @@ func (s *hostsStory) pods(t *testing.T) map[string]int {
 	return found
 }
 
-// spread restarts the deployment, so that it runs on both workers.
+// The method spread restarts the deployment, so that it runs on both workers.
 func (s *hostsStory) spread(t *testing.T) {
 	t.Helper()
 	s.mustKubectl(t, "rollout", "restart", "deployment/web")
@@ -154,7 +154,7 @@ func workerComes(t *testing.T, s *hostsStory) {
 	s.mustKubectl(t, "rollout", "status", "deployment/web", "--timeout=60s", "--request-timeout=0")
 }
 
-// members returns the names of etcd's voting members.
+// The method members returns the names of etcd's voting members.
 func (s *hostsStory) members(t *testing.T) string {
 	t.Helper()
 	return s.ssh(t, "shaolin", `etcdctl --cacert /etc/kubernetes/pki/etcd/ca.crt --cert /etc/kubernetes/pki/etcd/healthcheck-client.crt --key /etc/kubernetes/pki/etcd/healthcheck-client.key member list | awk -F', ' '$2 == "started" && $6 == "false" { print $3 }' | sort | tr '\n' ' '`)
@@ -179,7 +179,7 @@ func mastersCome(t *testing.T, s *hostsStory) {
 	}
 }
 
-// cordon returns a node's unschedulable flag and kinstall's cordon annotation.
+// The method cordon returns a node's unschedulable flag and kinstall's cordon annotation.
 func (s *hostsStory) cordon(t *testing.T, node string) string {
 	t.Helper()
 	return s.mustKubectl(t, "get", "node", node, "-o", `jsonpath={.spec.unschedulable} {.metadata.annotations.kinstall\.io/cordoned}`)
@@ -288,7 +288,7 @@ func workerLeaves(t *testing.T, s *hostsStory) {
 	s.settled(t, "shaolin", "wudang", "emei", "hengshan")
 }
 
-// cleared checks that kinstall's processes and files are gone from a host.
+// The method cleared checks that kinstall's processes and files are gone from a host.
 func (s *hostsStory) cleared(t *testing.T, host string) {
 	t.Helper()
 	if left := s.ssh(t, host, "pidof kubelet kube-proxy containerd kube-apiserver kube-controller-manager kube-scheduler httpd || true"); left != "" {

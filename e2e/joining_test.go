@@ -39,7 +39,8 @@ func TestJoining(t *testing.T) {
 		t.Helper()
 		t.Logf("%s: %s", what, w.apply(t).elapsed.Round(100*time.Millisecond))
 	}
-	// ready returns each node's Ready transition time, which changes if the node becomes NotReady.
+	// The function ready returns each node's Ready condition with its last transition time. That
+	// time changes if the node becomes NotReady.
 	ready := func(t *testing.T) string {
 		t.Helper()
 		return w.mustKubectl(t, "get", "nodes", "-o", `jsonpath={range .items[*]}{.metadata.name} {.status.conditions[?(@.type=="Ready")].status} {.status.conditions[?(@.type=="Ready")].lastTransitionTime}{"\n"}{end}`)
@@ -57,8 +58,8 @@ func TestJoining(t *testing.T) {
 			return ""
 		})
 	}
-	// answers checks that the API server accepts a kubelet's serving certificate. It runs `kubectl
-	// exec` in a pod on the host, which makes the API server connect to that kubelet.
+	// The function answers checks that the API server accepts a kubelet's serving certificate. It
+	// runs `kubectl exec` in a pod on the host, which makes the API server connect to that kubelet.
 	answers := func(t *testing.T, host string) {
 		t.Helper()
 		pod := w.mustKubectl(t, "get", "pods", "--field-selector", "spec.nodeName="+host, "-o", "jsonpath={.items[0].metadata.name}")

@@ -29,27 +29,28 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// judge describes how to validate rendered files with the real program that reads them, such as
-// nginx or the kubelet.
+// The type judge describes a validator: it checks rendered files with the real program that reads
+// them, such as nginx or the kubelet.
 type judge struct {
 	program string
-	// reads lists the files that the program validates together. Directories end with a slash. A
-	// host is skipped if it does not have the first path in the list.
+	// The field reads lists the files that the program validates together. Directories end with a
+	// slash. A host is skipped if it does not have the first path in the list.
 	reads []string
-	// ask returns the shell script that runs the validation.
+	// The field ask returns the shell script that runs the validation.
 	ask func(files map[string]string) string
-	// last is a regular expression for the error that the program must exit with. Some programs
-	// have no validation mode, so the test makes them fail right after they have read their
-	// configuration, for example with a missing file. That error shows that the configuration was
-	// accepted. The field is "" for a program that must exit with 0.
+	// The field last is a regular expression for the error that the program must exit with. Some
+	// programs have no validation mode, so the test makes them fail right after they have read
+	// their configuration, for example with a missing file. That error shows that the configuration
+	// was accepted. The field is "" for a program that must exit with 0.
 	last string
-	// never is a regular expression that the output must not match. It is for programs that only
-	// print a warning about an invalid setting.
+	// The field never is a regular expression that the output must not match. It is for programs
+	// that only print a warning about an invalid setting.
 	never string
 }
 
 func judges() []judge {
-	// words returns a value for the field "ask" that runs the same command for all files.
+	// The function words returns a value for the field "ask". The script is always the given
+	// command, whatever the files contain.
 	words := func(argv ...string) func(map[string]string) string {
 		return func(map[string]string) string { return shell.Join(argv...) }
 	}
@@ -99,7 +100,7 @@ func judges() []judge {
 	}
 }
 
-// unjudged lists the files that no program validates here, with the reason.
+// The function unjudged lists the files that no program validates here, with the reason.
 func unjudged() map[string]string {
 	const registries = "containerd reads it when it pulls: TestRegistries"
 	return map[string]string{
@@ -279,13 +280,13 @@ func everyFileHasJudge(t *testing.T, hosts []rendered) {
 	}
 }
 
-// digits matches numbers. It is used to detect files that differ only in numbers and host names, so
-// that only one of these files is validated.
+// The variable digits matches numbers. It is used to detect files that differ only in numbers and
+// host names, so that only one of these files is validated.
 var digits = regexp.MustCompile(`[0-9]+`)
 
-// refusals checks that each load balancer's validation command explains why a configuration is
-// invalid. This matters because that output is the only explanation that kinstall can show to the
-// user.
+// The method refusals checks that each load balancer's validation command explains why a
+// configuration is invalid. This matters because that output is the only explanation that kinstall
+// can show to the user.
 func (w *world) refusals(t *testing.T, hosts []rendered) {
 	for _, j := range judges() {
 		if !slices.Contains([]string{"/etc/nginx/", "/etc/haproxy/kinstall.cfg", "/etc/haproxy/kinstall-local.cfg", "/etc/keepalived/"}, j.reads[0]) {
@@ -321,15 +322,15 @@ func (w *world) hear(t *testing.T, j judge, hosts []rendered) {
 	}
 }
 
-// answer is a program's result for one host's files.
+// The type answer is a validator's result for one host's files.
 type answer struct {
 	host string
 	code int
 	said string
 }
 
-// show runs the validator j on the hosts' files and returns the results. It skips a host whose
-// files differ from an earlier host's only in numbers and host names.
+// The method show runs the validator j on the hosts' files and returns the results. It skips a host
+// whose files differ from an earlier host's only in numbers and host names.
 func (w *world) show(t *testing.T, j judge, hosts []rendered) []answer {
 	t.Helper()
 	var asked []string // the hosts whose files are validated
@@ -363,7 +364,7 @@ func (w *world) show(t *testing.T, j judge, hosts []rendered) []answer {
 		t.Fatalf("%d answers to %d questions:\n%s", len(lines), len(asked), lines)
 	}
 	var answers []answer
-	for i, line := range lines { // in the same order as the slice "asked"
+	for i, line := range lines { // the lines are in the same order as the hosts in the slice "asked"
 		code, packed, _ := strings.Cut(line, " ")
 		number, err := strconv.Atoi(code)
 		if err != nil {
@@ -388,7 +389,8 @@ for number in $(ls | sort -n); do
 	(cd "$number/files" && find . -type f -print0) | (cd / && xargs -0 rm -f)
 done`
 
-// send runs a command on the machine with the given standard input, and returns its output.
+// The method send runs a command on judgesMachine with the given standard input, and returns its
+// output.
 func (w *world) send(t *testing.T, command string, input io.Reader) string {
 	t.Helper()
 	ssh := w.lab.SSH(t.Context(), judgesMachine, command)
@@ -424,8 +426,8 @@ func tarOf(t *testing.T, files map[string][]byte) io.Reader {
 	return &archive
 }
 
-// credentials returns a certificate or key for every path that the files reference. Programs read
-// these credentials before they validate the rest of their configuration.
+// The function credentials returns a certificate or key for every path that the files reference.
+// Programs read these credentials before they validate the rest of their configuration.
 func credentials(t *testing.T, ca *office, hosts []rendered) map[string][]byte {
 	t.Helper()
 	public, err := x509.MarshalPKIXPublicKey(ca.key.Public())

@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// example returns the first code block of a docs page that contains the given text. It also writes
-// the page's example files next to the inventory. An example file is a code block whose first line
-// is a comment with its path, such as "# steps/NAME".
+// The method example returns the first code block of a docs page that contains the given text. It
+// also writes the page's example files next to the inventory. An example file is a code block whose
+// first line is a comment with its path, such as "# steps/NAME".
 func (w *world) example(t *testing.T, page, words string) string {
 	t.Helper()
 	manual, err := os.ReadFile("../docs/" + page)
@@ -34,8 +34,8 @@ func (w *world) example(t *testing.T, page, words string) string {
 	return found
 }
 
-// with tests inventory blocks. It adds the blocks and applies them, calls works() to check the
-// result, and then removes the blocks and applies again.
+// The method "with" adds blocks to the inventory, applies them, and calls works() to check the
+// result. It then removes the blocks and applies again.
 func (w *world) with(t *testing.T, blocks string, works func()) {
 	t.Helper()
 	w.edit(t, routesBlock, routesBlock+"\n"+blocks)
@@ -47,8 +47,8 @@ func (w *world) with(t *testing.T, blocks string, works func()) {
 	w.unchanged(t)
 }
 
-// request sends an HTTP request in the lab over a new connection, without verifying certificates.
-// On failure, it returns a response without a status.
+// The method request sends an HTTP request in the lab over a new connection, without verifying
+// certificates. On failure, it returns an empty response and the error message.
 func (w *world) request(t *testing.T, method, url, body string) (*http.Response, string) {
 	t.Helper()
 	client := http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{DialContext: w.lab.DialContext, DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
@@ -65,7 +65,7 @@ func (w *world) request(t *testing.T, method, url, body string) (*http.Response,
 	return response, string(said)
 }
 
-// answers waits until the page at the URL contains the given text.
+// The method answers waits until the page at the URL contains the given text.
 func (w *world) answers(t *testing.T, url, words string) {
 	t.Helper()
 	eventually(t, 2*time.Minute, url+" says "+words, func() string {

@@ -23,8 +23,8 @@ import (
 )
 
 // TestMembers adds and removes etcd members while one client writes ten times per second and
-// another reads. No request may fail or return inconsistent data. The test also kills kinstall,
-// wipes disks and moves members.
+// another reads. No acknowledged write may be lost, and no read may return stale data. The test
+// also kills kinstall, wipes disks and moves members.
 func TestMembers(t *testing.T) {
 	partOf(t, "changes")
 	m := newMembers(t, "e2e-members", kubernetes("members")...)
@@ -45,7 +45,7 @@ func TestMembers(t *testing.T) {
 	})
 }
 
-// members is a test cluster in which etcd members are added and removed.
+// The type members is a test cluster in which etcd members are added and removed.
 type members struct {
 	*world
 	mu    sync.Mutex
@@ -60,7 +60,8 @@ func newMembers(t *testing.T, name string, parts ...string) *members {
 
 var rolesOf = regexp.MustCompile(`(?s)host "(\w+)" \{.*?roles   = \[([^]]*)\]`)
 
-// become gives the role `etcd` to the named hosts, and removes it from all other hosts.
+// The method become edits the inventory. It gives the role `etcd` to the named hosts, and removes
+// that role from all other hosts.
 func (m *members) become(t *testing.T, names ...string) {
 	t.Helper()
 	content, err := os.ReadFile(m.inventory)
@@ -84,8 +85,8 @@ func (m *members) become(t *testing.T, names ...string) {
 	m.tell(names)
 }
 
-// tell adds the named hosts to the etcd endpoints that the test's clients use. It keeps the old
-// endpoints, because the old members run until the next apply removes them.
+// The method tell adds the named hosts to the etcd endpoints that the test's clients use. It keeps
+// the old endpoints, because the old members run until the next apply removes them.
 func (m *members) tell(names []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -98,7 +99,7 @@ func (m *members) tell(names []string) {
 
 const etcdctlOnHost = "etcdctl --cacert /etc/kubernetes/pki/etcd/ca.crt --cert /etc/kubernetes/pki/etcd/healthcheck-client.crt --key /etc/kubernetes/pki/etcd/healthcheck-client.key --endpoints https://127.0.0.1:2379 "
 
-// listed returns the member names that etcd reports on the given host.
+// The method listed returns the member names that etcd reports on the given host.
 func (m *members) listed(t *testing.T, on string) []string {
 	t.Helper()
 	var names []string
@@ -113,8 +114,8 @@ func (m *members) listed(t *testing.T, on string) []string {
 	return names
 }
 
-// settled checks that exactly these hosts are members, that the API servers use them, and that the
-// plan is empty.
+// The method settled checks that exactly the given hosts are etcd members, that the API servers are
+// ready, and that the plan is empty.
 func (m *members) settled(t *testing.T, names ...string) {
 	t.Helper()
 	want := slices.Sorted(slices.Values(names))
@@ -127,8 +128,9 @@ func (m *members) settled(t *testing.T, names ...string) {
 			t.Errorf("%s: etcd.service is %s", host, state)
 		}
 	}
-	// A controller manager or scheduler that leads exits when its API server restarts slowly. After
-	// several restarts, the kubelet waits minutes before it starts the container again.
+	// Allow several minutes. The leading controller manager or scheduler exits when its API server
+	// restarts slowly. After several such exits, the kubelet waits minutes before it starts the
+	// container again.
 	eventually(t, 4*time.Minute, "nothing to do", func() string {
 		if r := m.run(t, "plan", "-detailed-exitcode", m.inventory); r.code != 0 || !strings.Contains(r.stdout, "No changes") {
 			return r.String()
@@ -145,7 +147,8 @@ func (m *members) settled(t *testing.T, names ...string) {
 	m.mu.Unlock()
 }
 
-// change makes exactly these hosts the etcd members. The members that remain are not restarted.
+// The method change makes the given hosts the only etcd members, and applies the inventory. It
+// checks that the members that remain are not restarted.
 func (m *members) change(t *testing.T, names ...string) {
 	t.Helper()
 	before := m.pids(t)
@@ -190,8 +193,8 @@ func (m *members) even(t *testing.T) {
 	}
 }
 
-// killed runs and kills one apply for each of the given etcdctl commands. Each apply is killed as
-// soon as its etcdctl command succeeds on the machine. A final apply then runs to completion.
+// The method killed starts one apply for each of the given etcdctl commands, and kills the apply as
+// soon as that command succeeds on the machine. A final apply then runs to completion.
 func (m *members) killed(t *testing.T, on string, moments ...string) {
 	t.Helper()
 	for _, moment := range moments {
@@ -223,7 +226,8 @@ func (m *members) killedWhileTheyLeave(t *testing.T) {
 	m.settled(t, "shaolin", "wudang", "emei")
 }
 
-// wiped deletes a member's data, as if its machine had been reinstalled.
+// The method wiped deletes an etcd member's data, as if its machine had been reinstalled. The next
+// apply must replace the member.
 func (m *members) wiped(t *testing.T) {
 	m.ssh(t, "emei", "systemctl stop etcd.service; rm -rf /var/lib/etcd/member")
 	plan := m.run(t, "plan", m.inventory).stdout
@@ -237,8 +241,8 @@ func (m *members) wiped(t *testing.T) {
 	m.settled(t, "shaolin", "wudang", "emei")
 }
 
-// returns adds a former etcd member back to the cluster. Its host still has the old data, which
-// kinstall must move aside.
+// This method adds a former etcd member back to the cluster. The member's host still has the old
+// data, which kinstall must move aside.
 func (m *members) returns(t *testing.T) {
 	if m.ssh(t, "huashan", "ls -d /var/lib/etcd/member") == "" {
 		t.Fatal("huashan has no data any more")
@@ -253,8 +257,8 @@ func (m *members) returns(t *testing.T) {
 	m.ssh(t, "huashan", "test -d /var/lib/etcd/member.removed/wal")
 }
 
-// quorum hides the data of two of the three etcd members. The apply must then refuse to change the
-// membership, because etcd has no quorum.
+// The method quorum hides the data of two of the three etcd members. The apply must then refuse to
+// change the membership, because too few members are healthy.
 func (m *members) quorum(t *testing.T) {
 	for _, host := range []string{"wudang", "huashan"} {
 		m.ssh(t, host, "mv /var/lib/etcd/member /var/lib/etcd/kept")
@@ -291,7 +295,7 @@ func replacedMember(t *testing.T, w *world) {
 	w.unchanged(t)
 }
 
-// traffic is the result of the etcd clients' requests.
+// The type traffic holds the result of the etcd clients' requests.
 type traffic struct {
 	written, read       atomic.Int64
 	mu                  sync.Mutex
@@ -305,9 +309,9 @@ func (s *traffic) note(list *[]string, format string, args ...any) {
 	*list = append(*list, time.Now().Format("15:04:05.000 ")+fmt.Sprintf(format, args...))
 }
 
-// write starts two etcd clients. One client writes ten times per second, and the other does
-// linearizable reads. Like Kubernetes, the clients try the next member when one fails. The returned
-// function stops the clients and checks that no write was lost.
+// The method write starts two etcd clients. One client writes ten times per second, and the other
+// does linearizable reads. Like Kubernetes, the clients try the next member when one fails. The
+// returned function stops the clients and checks that no write was lost.
 func (m *members) write(t *testing.T) (end func() string) {
 	t.Helper()
 	const dir = "/etc/kubernetes/pki/"
@@ -332,7 +336,8 @@ func (m *members) write(t *testing.T) (end func() string) {
 		clients[host] = client
 	}
 	s := &traffic{}
-	// ask calls do() with the client of each etcd member, one after another, until a call succeeds.
+	// The function ask calls do() with the client of each etcd member, one after another, until a
+	// call succeeds.
 	ask := func(ctx context.Context, do func(context.Context, *clientv3.Client) error) {
 		begin := time.Now()
 		for ctx.Err() == nil {

@@ -47,7 +47,8 @@ func namesForPods(t *testing.T, w *world) {
 	})
 }
 
-// dnsServer starts a DNS server for some names on the simulated workstation.
+// dnsServer starts a DNS server on the simulated workstation, and returns its address. The argument
+// "names" maps each name that the server resolves to an IP address.
 func (w *world) dnsServer(t *testing.T, names map[string]string) (address string) {
 	t.Helper()
 	conn, err := w.lab.ListenPacket("udp4", outside+":0")

@@ -81,7 +81,7 @@ func changeGoesWrong(t *testing.T, w *world) string {
 	}
 	w.mustKubectl(t, "exec", pods["hengshan"].name, "--", "ping", "-c", "1", "-W", "2", pods["yandang"].ip)
 
-	// Revert, as the error message suggests.
+	// Change the inventory back to the previous network, as the error message suggests.
 	w.edit(t, block, routesBlock)
 	w.apply(t)
 	reach(t, w, "1500")

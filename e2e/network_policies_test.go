@@ -16,7 +16,7 @@ func TestNetworkPolicies(t *testing.T) {
 	w := newWorld(t, "e2e-policies", kubernetes("addons")...)
 	inMirror(t, (*components.Builder).BuildKubeRouter)
 	withFlannel(t)
-	const enforced = " {\n  policies         = true\n  policies_version = \"2.1.0\"\n}" // the version that the lab builds
+	const enforced = " {\n  policies         = true\n  policies_version = \"2.1.0\"\n}" // 2.1.0 is the kube-router version that the lab builds
 	network := `network "routes"` + enforced
 	w.edit(t, routesBlock, network)
 	w.apply(t)
@@ -29,9 +29,9 @@ func TestNetworkPolicies(t *testing.T) {
 		}
 		return ""
 	})
-	// seen waits until an HTTP request from a pod on one node to a pod on another node has the
-	// expected result. The request must succeed if the argument "passes" is true, and must be
-	// refused otherwise.
+	// The function seen waits until an HTTP request from a pod on one node to a pod on another node
+	// has the expected result. The request must succeed if the argument "passes" is true, and must
+	// be refused otherwise.
 	seen := func(t *testing.T, passes bool, from, to string) {
 		t.Helper()
 		eventually(t, 30*time.Second, fmt.Sprintf("packets from %s to %s pass: %v", from, to, passes), func() string {

@@ -23,11 +23,11 @@ type networkCase struct {
 	name  string
 	block string
 	mtu   string
-	// daily is true for the one network that `make test` runs. The other networks run with `make
-	// test-networks`.
+	// The field daily is true for the one network that `make test` runs. The other networks run
+	// with `make test-networks`.
 	daily bool
 	proxy string // kube_proxy.mode, if not the default
-	// also is an optional function with additional checks for this network.
+	// The field "also" is an optional function with additional checks for this network.
 	also func(*testing.T, *world)
 }
 
@@ -88,8 +88,9 @@ func networkWorld(t *testing.T, lab, block string) *world {
 	return w
 }
 
-// outside is the address of a test server outside the cluster, in a documentation range (RFC 5737).
-// The machines reach it through their default gateway. The server has no route to pods.
+// The constant outside is the address of a test server outside the cluster, in a documentation
+// range (RFC 5737). The machines reach the server through their default gateway. The server has no
+// route to pods.
 const outside = "192.0.2.1"
 
 // serveOutside starts a server on the simulated workstation that returns the client's address.
@@ -146,7 +147,8 @@ func proveNetwork(t *testing.T, network networkCase) {
 	r := w.apply(t)
 	t.Logf("applied in %s", r.elapsed.Round(100*time.Millisecond))
 	for _, host := range []string{"hengshan", "yandang"} {
-		// dockerd would set this policy, so kinstall's own rules must allow the traffic.
+		// Drop forwarded packets by default, as dockerd would. Pod traffic then passes only if
+		// kinstall's own rules allow it.
 		w.ssh(t, host, "iptables -P FORWARD DROP")
 	}
 	w.create(t, networkWorkload)
@@ -222,7 +224,8 @@ func proveNetwork(t *testing.T, network networkCase) {
 	w.unchanged(t)
 }
 
-// without returns the current inventory, and the same inventory without the given host.
+// The method "without" returns two texts: the current inventory, and the same inventory with the
+// given host's block removed.
 func (w *world) without(t *testing.T, host string) (all, rest string) {
 	t.Helper()
 	content, err := os.ReadFile(w.inventory)
@@ -330,9 +333,9 @@ spec:
           periodSeconds: 1
 `
 
-// reach waits for a pod on each node. Each pod must ping the other pods, download their data, and
-// call the Service. Each pod also calls an external server, which must see the node's address as
-// the source.
+// The function reach waits for a pod on each node. Each pod must ping the other pods, download
+// their data, and call the Service. Each pod also calls an external server, which must see the
+// node's address as the source.
 func reach(t *testing.T, w *world, mtu string) {
 	t.Helper()
 	subnets := podCIDRs(t, w)
@@ -404,9 +407,9 @@ func podCIDRs(t *testing.T, w *world) map[string]string {
 	return subnets
 }
 
-// openVSwitch damages the switch on one host in several ways. The plan must detect each fault, and
-// apply must repair it. After a restart of the switch daemon, the flows must be restored without an
-// apply.
+// The function openVSwitch damages the Open vSwitch configuration on one host in several ways. The
+// plan must detect each fault, and apply must repair it. After a restart of the switch daemon, the
+// flows must be restored without an apply.
 func openVSwitch(t *testing.T, w *world) {
 	const flows = "ovs-ofctl -O OpenFlow14 --names --no-stats dump-flows br0 | sort"
 	want := w.ssh(t, "yandang", flows)

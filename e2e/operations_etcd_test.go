@@ -125,9 +125,10 @@ func TestOperationsEtcdMember(t *testing.T) {
 			w.unchanged(t)
 		}},
 		{"one member is rolled back", func(t *testing.T) {
-			// Save an early copy of emei's data. The restart also ensures that another member is
-			// the leader. The leader remembers how much of the log emei has, so emei panics when it
-			// later starts with the early copy.
+			// Save an early copy of emei's data. Restarting etcd here also ensures that another
+			// member is the leader. The leader remembers how much of the Raft log emei has. When
+			// emei later starts with the early copy, its log is shorter than the leader expects,
+			// and its etcd panics.
 			w.ssh(t, "emei", "systemctl stop etcd; cp -a /var/lib/etcd/member /root/early; systemctl start etcd")
 			w.ssh(t, "emei", "for i in $(seq 20); do "+etcdTestCtl+"put precious yes; done; "+etcdTestCtl+"get precious")
 			w.ssh(t, "emei", "systemctl stop etcd; rm -r /var/lib/etcd/member; cp -a /root/early /var/lib/etcd/member; systemctl start --no-block etcd")

@@ -25,8 +25,9 @@ func historyCheckout(t *testing.T, w *world, dir string) *world {
 	return &checkout
 }
 
-// historyOfPlan runs a plan and returns two lists: the settings for which the plan undoes an
-// earlier apply, and the types of the plan's destructive changes.
+// historyOfPlan runs a plan and returns two lists. The first names the settings that an earlier
+// apply changed and that this plan would change back. The second has the kinds of the plan's
+// destructive changes.
 func historyOfPlan(t *testing.T, w *world, flags ...string) (undoes, destructive []string) {
 	t.Helper()
 	var doc struct {

@@ -283,7 +283,7 @@ func TestOperationsRestoreUpgrade(t *testing.T) {
 	w.edit(t, components.Default().Kubernetes, components.PreviousKubernetes)
 	etcd := w.pinPreviousEtcd(t)
 	w.recoveryInstall(t)
-	w.edit(t, etcd, "") // etcd is upgraded too
+	w.edit(t, etcd, "") // remove the pinned version, so that etcd is upgraded too
 	w.edit(t, components.PreviousKubernetes, components.Default().Kubernetes)
 	w.apply(t)
 	recoverySays(t, w.recoveryStep(t, 0, `kinstall restore lab.hcl wuxia.backup`), "the backup is from before the upgrade")

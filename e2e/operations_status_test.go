@@ -221,7 +221,7 @@ func statusSandboxes(t *testing.T, w *world) {
 		w.ssh(t, "worker", "mv /usr/local/sbin/runc.real /usr/local/sbin/runc")
 		wait()
 		w.apply(t)
-		statusHealthy(t, w) // healthy, although the old events still exist
+		statusHealthy(t, w) // the old failure events still exist, but must not be reported
 	}()
 	statusFinds(t, w, "worker: new pods can't start: the sandbox of pod default/stuck fails", "kubectl cordon worker")
 }
@@ -248,7 +248,8 @@ func statusImageLayersAndReboot(t *testing.T, w *world) {
 
 // statusRBACAndToken deletes default RBAC rules and CoreDNS's service account. The first apply
 // restarts the API server to restore the rules. The restart closes CoreDNS's watches, so CoreDNS
-// must authenticate again, and its token is rejected.
+// must authenticate again, and its token is rejected. The second apply fixes this by restarting
+// CoreDNS.
 func statusRBACAndToken(t *testing.T, w *world) {
 	w.mustKubectl(t, "delete", "clusterrolebinding", "system:controller:replicaset-controller")
 	w.mustKubectl(t, "patch", "clusterrole", "system:controller:job-controller", "--type=merge", "-p", `{"rules":[]}`)
@@ -273,7 +274,8 @@ func statusScheduler(t *testing.T, w *world) {
 	wait()
 }
 
-// statusContainerdReset runs the procedure of docs/guides/status.md for damage that apply can't repair.
+// statusContainerdReset damages containerd in a way that apply can't repair, and then follows the
+// manual procedure in docs/guides/status.md.
 func statusContainerdReset(t *testing.T, w *world) {
 	w.ssh(t, "worker", "rm -rf /var/lib/containerd/io.containerd.snapshotter.v1.overlayfs")
 	w.ssh(t, "worker", "systemctl stop kubelet containerd && mkdir /var/lib/containerd/old && mv /var/lib/containerd/io.containerd.* /var/lib/containerd/old/")

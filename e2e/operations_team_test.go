@@ -26,8 +26,8 @@ func (w *world) emptyDirectory(t *testing.T) *world {
 	return &other
 }
 
-// checkout simulates another workstation. It returns a world whose working directory has a copy of
-// the given files.
+// The method checkout simulates another workstation. It returns a world whose working directory has
+// a copy of the given files.
 func (w *world) checkout(t *testing.T, files ...string) *world {
 	t.Helper()
 	other := w.emptyDirectory(t)
@@ -44,7 +44,7 @@ func (w *world) gitClone(t *testing.T) *world {
 	return other
 }
 
-// shell runs a script in the workstation's directory, with kinstall in its PATH, and
+// The method shell runs a script in the workstation's directory, with kinstall in its PATH, and
 // expects success.
 func (w *world) shell(t *testing.T, script string) result {
 	t.Helper()
@@ -90,7 +90,8 @@ func TestOperationsTeam(t *testing.T) {
 		unused[block[1]] = true
 	}
 	documented := maps.Clone(unused)
-	// follow runs the shortest code block in docs/guides/teams.md that contains the given text.
+	// The function follow runs the shortest code block in docs/guides/teams.md that contains the
+	// given text.
 	follow := func(t *testing.T, in *world, words string) result {
 		t.Helper()
 		script := ""
@@ -105,8 +106,8 @@ func TestOperationsTeam(t *testing.T) {
 		delete(unused, script)
 		return in.shell(t, script)
 	}
-	// refused checks that every command stops with one short message, and that the keys on the host
-	// do not change.
+	// The function refused runs several kinstall commands that need pki/. It checks that each
+	// command fails with one short message, and that the keys on the host do not change.
 	refused := func(t *testing.T, in *world, want ...string) {
 		t.Helper()
 		const keys = "cd /etc/kubernetes/pki && sha256sum ca.* sa.* etcd/ca.crt front-proxy-ca.crt"

@@ -50,8 +50,8 @@ func TestOperationsWorkflows(t *testing.T) {
 		t.Run(c.file, func(t *testing.T) {
 			w := newWorld(t, "e2e-workflows", kubernetes("single")...)
 			jobs := workflowJobs(t, c.file)
-			// run runs a job's script in a fresh clone. It replaces gh and curl with shell
-			// functions, so that the job posts no real comment.
+			// The function run executes a job's script in a fresh clone. It replaces gh and curl
+			// with shell functions, so that the job posts no real comment.
 			run := func(name, artifacts string) *world {
 				t.Helper()
 				if !strings.Contains(jobs[name].script(), "kinstall ") {

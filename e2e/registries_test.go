@@ -134,7 +134,7 @@ func operatorAddress(t *testing.T, w *world) string {
 	return ""
 }
 
-// witness is a server on the simulated workstation that records its requests.
+// The type witness is a server on the simulated workstation that records the requests it receives.
 type witness struct {
 	address string
 
@@ -148,8 +148,8 @@ func (s *witness) calls() []string {
 	return slices.Clone(s.asked)
 }
 
-// serve starts a server on a free port of the simulated workstation. It uses TLS if there is a
-// certificate.
+// The function serve starts a server on a free port of the simulated workstation. The server uses
+// TLS if a certificate is given.
 func serve(t *testing.T, l *lab.Lab, operator string, certificate tls.Certificate, handler http.Handler) *witness {
 	t.Helper()
 	listener, err := l.Listen("tcp4", net.JoinHostPort(operator, "0"))

@@ -23,7 +23,7 @@ import (
 // in a ConfigMap, not in a file on a host.
 const corefile = "/Corefile"
 
-// rendered holds the files that kinstall writes on a host.
+// The type rendered holds the files that kinstall writes on a host.
 type rendered struct {
 	host  string            // the inventory and host, such as "inventories/large.hcl/worker003"
 	name  string            // the host name, such as "worker003"
@@ -104,7 +104,7 @@ func renderedHosts(t *testing.T, ca *office) []rendered {
 func everyInventory(t *testing.T) map[string]*inventory.Inventory {
 	t.Helper()
 	all := map[string]*inventory.Inventory{}
-	operator, err := inventory.ReadFile(operatorPart) // the other tests append this fragment too
+	operator, err := inventory.ReadFile(operatorPart) // the inventories in testdata are incomplete without this fragment
 	if err != nil {
 		t.Fatal(err)
 	}

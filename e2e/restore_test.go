@@ -27,16 +27,16 @@ func TestRestore(t *testing.T) {
 		t.Helper()
 		w.create(t, "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: "+name+", labels: {story: told}}\n")
 	}
-	// follows checks that controllers, schedulers and kubelets still react to changes after a
-	// restore. They would miss changes if the restored etcd had a lower revision than the last one
-	// they saw.
+	// The function follows checks that controllers, schedulers and kubelets still react to changes
+	// after a restore. They would miss changes if the restored etcd had a lower revision than the
+	// last one they saw.
 	follows := func(t *testing.T) {
 		t.Helper()
 		w.mustKubectl(t, "rollout", "restart", "-n", "kube-system", "deployment/coredns")
 		w.mustKubectl(t, "rollout", "status", "-n", "kube-system", "deployment/coredns", "--timeout=2m", "--request-timeout=0")
 	}
-	// says waits until `kinstall status` exits with this code and prints the text in its first
-	// line.
+	// The function says waits until `kinstall status` exits with the given code and prints the
+	// given text in its first line.
 	says := func(t *testing.T, code int, first string) {
 		t.Helper()
 		eventually(t, 2*time.Minute, "status says "+first, func() string {
@@ -77,9 +77,9 @@ func TestRestore(t *testing.T) {
 			create(t, "meanwhile")
 			w.recoveryStep(t, 0, `kinstall restore lab.hcl -undo`)
 			has(t, "configmap/before\nconfigmap/later")
-			// Wait longer than fact.Settling. The restore and the undo have each restarted the
-			// components, and kinstall reports a component as crashing if it restarted twice within
-			// that period.
+			// Allow more time than fact.Settling. The restore and the undo have each restarted the
+			// components. kinstall reports a component as crashing if it restarted twice within
+			// fact.Settling.
 			w.settles(t, 2*fact.Settling, "after the undo")
 			says(t, 0, "healthy: ")
 			follows(t)

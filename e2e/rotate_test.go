@@ -16,8 +16,8 @@ func TestRotate(t *testing.T) {
 	_, fewer := w.without(t, "hengshan")
 	w.write(t, fewer)
 	p := newAsker(t, w)
-	// watched calls do() while a client sends API requests. The client trusts the CAs that are in
-	// pki/ at the start.
+	// The function watched calls do() while a client sends API requests. No request may fail. The
+	// client trusts the CAs that are in pki/ at the start.
 	watched := func(t *testing.T, do func()) {
 		t.Helper()
 		asked := p.from(t, "the API through the balancer", "", "kubernetes.default.svc", net.JoinHostPort(addresses["shaolin"], "8443"))
@@ -30,10 +30,10 @@ func TestRotate(t *testing.T) {
 		t.Logf("rotate %s took %s", strings.Join(args, " "), r.elapsed.Round(100*time.Millisecond))
 		return r
 	}
-	// interrupted starts and kills a rotation once for each of the given files. It kills kinstall
-	// as soon as that file changes on any control-plane node. Each file marks one stage of the
-	// rotation: the bundle with both CAs, a certificate from the new CA, and the bundle with only
-	// the new CA.
+	// The function interrupted runs `kinstall rotate` once for each of the given files. It kills
+	// kinstall as soon as that file changes on any control-plane node. Each file marks one stage of
+	// the rotation: the bundle with both CAs, a certificate from the new CA, or the bundle with
+	// only the new CA.
 	interrupted := func(t *testing.T, ca string, files ...string) {
 		t.Helper()
 		for _, file := range files {
@@ -46,12 +46,13 @@ func TestRotate(t *testing.T) {
 			t.Logf("killed after %s, when %s had %s", time.Since(b.begin).Round(100*time.Millisecond), on, file)
 		}
 	}
-	// sound checks that the plan is empty and that pods can still use the API. Each call creates a
-	// Service with the next of these names, and waits until CoreDNS resolves it.
+	// The function sound, below, checks that the plan is empty and that pods can still use the API.
+	// Each call creates a Service with the next name from this list, and waits until CoreDNS
+	// resolves the name.
 	services := []string{"first", "second", "third", "fourth"}
 	sound := func(t *testing.T) {
 		t.Helper()
-		w.kubeconfig = "" // certificates from the old CA are no longer valid
+		w.kubeconfig = "" // discard the cached kubeconfig, because its certificate may be from the old CA
 		name := services[0]
 		services = services[1:]
 		w.create(t, "apiVersion: v1\nkind: Service\nmetadata: {name: "+name+"}\nspec: {ports: [{port: 1}]}\n")

@@ -58,7 +58,7 @@ func watchSecrets(t *testing.T, where string, cmd *exec.Cmd, directories, except
 	return w
 }
 
-// end stops secretwatch and returns its report.
+// The method end stops secretwatch and returns its report.
 func (w *secretWatch) end(t *testing.T) secretReport {
 	t.Helper()
 	var report secretReport
@@ -75,7 +75,8 @@ func (w *secretWatch) end(t *testing.T) secretReport {
 	return report
 }
 
-// decoded returns the given strings, plus the decoded form of each string that is valid base64.
+// The function decoded returns the given strings, plus the decoded form of each string that is
+// valid base64.
 func decoded(words []string) []string {
 	all := slices.Clone(words)
 	for _, word := range words {

@@ -58,7 +58,8 @@ func decodePEM(t *testing.T, path string) []byte {
 
 var embedded = regexp.MustCompile(`(client-certificate-data: )(\S+)`)
 
-// file returns the content of a host's file, with each certificate replaced by an expired copy.
+// The method file returns the given file content, with each leaf certificate replaced by an expired
+// copy.
 func (y *yearsLater) file(t *testing.T, content []byte) []byte {
 	t.Helper()
 	content = embedded.ReplaceAllFunc(content, func(line []byte) []byte {

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// askers is the manifest template for a client pod on one node. Ten times per second, the pod
-// queries the other node's pod, the API and the cluster DNS over the pod network. It logs failures
-// to files on the host.
+// The constant askers is the manifest template for a client pod on one node. Ten times per second,
+// the pod queries the other node's pod, the API and the cluster DNS over the pod network. It logs
+// failures to files on the host.
 const askers = `
 apiVersion: v1
 kind: Service
@@ -50,7 +50,8 @@ spec:
         readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 1}
 `
 
-// asks lists the targets that the client pods query. Each target has a log file with the same name.
+// The variable asks lists the targets that the client pods query. Each target has a log file with
+// the same name.
 var asks = []string{"pods", "API", "DNS"}
 
 // hostileHour holds the state of TestStateHostileHour, which disturbs the host huashan and measures
@@ -61,7 +62,7 @@ type hostileHour struct {
 	table strings.Builder
 }
 
-// lost counts the failed requests of a node's pod since the given time, by target.
+// The method lost counts the failed requests of a node's pod since the given time, by target.
 func (h *hostileHour) lost(t *testing.T, node string, since time.Time) map[string]int {
 	t.Helper()
 	counts := map[string]int{}
@@ -77,7 +78,7 @@ func (h *hostileHour) lost(t *testing.T, node string, since time.Time) map[strin
 	return counts
 }
 
-// calm waits until no node has lost a request for several seconds.
+// The method calm waits until several seconds pass in which no pod loses a request.
 func (h *hostileHour) calm(t *testing.T, limit time.Duration) {
 	t.Helper()
 	const quiet = 8 * time.Second // longer than a request may take
@@ -99,8 +100,8 @@ func (h *hostileHour) calm(t *testing.T, limit time.Duration) {
 	})
 }
 
-// befalls runs a subtest that causes one disturbance and waits for recovery. It adds a row to the
-// result table with the outages, in seconds, that the pods on both nodes saw.
+// The method befalls runs a subtest that causes one disturbance and waits for recovery. It adds a
+// row to the result table with the outages, in seconds, that the pods on both nodes saw.
 func (h *hostileHour) befalls(t *testing.T, what string, happen func(*testing.T)) {
 	t.Helper()
 	t.Run(what, func(t *testing.T) {
@@ -133,7 +134,7 @@ func TestStateHostileHour(t *testing.T) {
 	passes(t, w)
 }
 
-// passes runs the disturbances on an installed cluster.
+// The function passes runs all disturbances on an installed cluster, and logs the table of outages.
 func passes(t *testing.T, w *world) {
 	t.Helper()
 	h := &hostileHour{world: w, nodes: map[string]string{"shaolin": "10.96.77.11", "huashan": "10.96.77.14"}}

@@ -48,13 +48,14 @@ type sshState struct {
 
 const sudoPassword = "a word for sudo"
 
-// as runs kinstall with the test's own SSH configuration.
+// The method "as" runs kinstall with the test's own SSH configuration.
 func (s *sshState) as(t *testing.T, args ...string) result {
 	t.Helper()
 	return s.exec(t, append([]string{"env", "HOME=" + s.home, "SSH_AUTH_SOCK=", s.kinstall}, args...)...)
 }
 
-// root runs a command as root, at the machine's management address and port.
+// The method root runs a command as the root user, over SSH to the machine's management address and
+// port.
 func (s *sshState) root(t *testing.T, command string) string {
 	t.Helper()
 	r := s.exec(t, "ssh", "-F", "none", "-i", filepath.Join(s.lab.OperatorDir(), "id_ed25519"), "-p", "2222",

@@ -29,8 +29,9 @@ func (f *fakeFleet) Snapshot(_ context.Context, from string) (*fleet.Snapshot, e
 	return &fleet.Snapshot{ReadCloser: io.NopCloser(bytes.NewReader(content)), Member: "emei", Size: int64(len(content)), Revision: 41, Version: "3.6.16"}, nil
 }
 
-// Before implements connectedFleet. It returns a fake snapshot of etcd's data from before the last
-// restore. The data is the same as in Snapshot, and is dated one hour ago.
+// The method Before implements connectedFleet. It returns a fake snapshot of the data that etcd had
+// before the last restore. The snapshot has the same content as the result of Snapshot, and is
+// dated one hour before the harness's clock.
 func (f *fakeFleet) Before(ctx context.Context) (*fleet.Snapshot, error) {
 	s, err := f.Snapshot(ctx, "before")
 	if err == nil {

@@ -26,7 +26,7 @@ func TestCompletionInBash(t *testing.T) {
 
 func TestCompletionInZsh(t *testing.T) {
 	for word, want := range map[string]string{
-		"em": "emei/unit:etcd.service emei/unit:kubelet.service cluster/node:emei --json", // zsh filters by prefix itself
+		"em": "emei/unit:etcd.service emei/unit:kubelet.service cluster/node:emei --json", // the script offers all words, and zsh filters them by prefix later
 		"-j": "emei/unit:etcd.service emei/unit:kubelet.service cluster/node:emei -json",
 	} {
 		// Replace compadd with a stub, because the real command works only in zsh's line editor.
@@ -49,9 +49,9 @@ func TestCompletionInFish(t *testing.T) {
 	}
 }
 
-// complete starts a shell, loads kinstall's completion script, and runs the test's script. It
-// returns the words that the script prints. kinstall itself is replaced with a stub that offers
-// four completions.
+// The function complete starts a shell, loads kinstall's completion script, and runs the test's
+// script. It returns the words that the test's script prints. kinstall itself is replaced with a
+// stub that offers four completions.
 func complete(t *testing.T, shell, script, arg string) string {
 	t.Helper()
 	program, err := exec.LookPath(shell)

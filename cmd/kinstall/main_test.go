@@ -149,9 +149,9 @@ func (th *testHarness) run(args ...string) int {
 	return run(th.console, b, th.signals, args)
 }
 
-// plan returns a plan in which each host has one file and one unit that reads the file. It also
-// sets the host state that the fake fleet reports. If th.changes is true, the file is missing on
-// the host emei.
+// The method plan returns a plan in which each host has one file and one unit that reads the file.
+// It also sets the host state that the fake fleet reports. If th.changes is true, the file is
+// missing on the host emei.
 func (th *testHarness) plan(inv *inventory.Inventory) *plan.Plan {
 	p := &plan.Plan{Inventory: inv}
 	th.fleet.observed = plan.Observed{Hosts: map[string]plan.Observation{}}
@@ -187,7 +187,7 @@ func (th *testHarness) plan(inv *inventory.Inventory) *plan.Plan {
 type fakeFleet struct {
 	decisions   []fleet.Decision
 	decisionErr error
-	decide      func(context.Context) error // overrides decisionErr
+	decide      func(context.Context) error // if set, ApproveRequests returns its result instead of decisionErr
 	observed    plan.Observed
 	unreachable map[string]error
 	failed      map[resource.Check]error
@@ -264,7 +264,7 @@ func (f *fakeFleet) Close() error {
 	return nil
 }
 
-// succeed is a fake apply in which every pending step succeeds.
+// The function succeed is a fake apply in which every pending step succeeds.
 func succeed(_ context.Context, d *plan.Delta, notify func(provision.Event)) (*provision.Report, error) {
 	report := &provision.Report{Elapsed: 58300 * time.Millisecond, Connections: 4, Execs: 9}
 	work := pendingItems(d)
@@ -309,7 +309,8 @@ func exitFailed(command string) error {
 		Stderr: []byte("mktemp: failed to create file via template: No space left on device\n\x1b[2Jtwice\n")})
 }
 
-// withCSRs returns a setup that enables kubelet serving CSRs and presets the fleet's decisions.
+// withCSRs returns a setup function that enables kubelet serving CSRs in the inventory. The fake
+// fleet then returns the given decisions when it is asked to approve CSRs.
 func withCSRs(decisions ...fleet.Decision) func(*testHarness) {
 	return func(th *testHarness) {
 		write(th.t, "lab.hcl", labInventory+"\nkubelet {\n  serving_certificates = \"requested\"\n}\n")
@@ -671,7 +672,8 @@ func TestInterruptWhileApproving(t *testing.T) {
 	golden(t, "approve-interrupted.txt", fmt.Sprintf("$ kinstall approve lab.hcl\n%s--- stderr\n%s--- exit code %d\n", th.out.String(), th.err.String(), code))
 }
 
-// TestInterruptWhileApplying checks that running steps finish and the remaining steps are skipped.
+// TestInterruptWhileApplying checks the report and the exit code of an interrupted apply. The fake
+// fleet finishes the running step and skips the remaining steps.
 func TestInterruptWhileApplying(t *testing.T) {
 	th := newTestHarness(t)
 	th.fleet.apply = func(ctx context.Context, d *plan.Delta, notify func(provision.Event)) (*provision.Report, error) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The man page lists every command and flag, and groff reports no warnings.
+// The man page contains sample commands, flags and exit codes, and groff reports no warnings.
 func TestManPage(t *testing.T) {
 	th := newTestHarness(t)
 	if code := th.run("man"); code != exitOK {
@@ -36,7 +36,7 @@ func TestManPage(t *testing.T) {
 func TestVersionOf(t *testing.T) {
 	commit := []debug.BuildSetting{{Key: "vcs.revision", Value: "0123456789abcdef0123"}}
 	for want, info := range map[string]*debug.BuildInfo{
-		"v1.2.3":                           {Main: debug.Module{Version: "v1.2.3"}}, // go install …@v1.2.3
+		"v1.2.3":                           {Main: debug.Module{Version: "v1.2.3"}}, // the binary was built with `go install …@v1.2.3`
 		"development version 0123456789ab": {Main: debug.Module{Version: "(devel)"}, Settings: commit},
 		"development version":              {Main: debug.Module{Version: "(devel)"}},
 	} {

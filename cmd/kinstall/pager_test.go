@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// paged returns a harness with a terminal and the given pager command.
+// The function paged returns a test harness that simulates a terminal and uses the given pager
+// command.
 func paged(t *testing.T, pager string) *testHarness {
 	th := newTestHarness(t)
 	th.console.outTerminal = true
@@ -54,7 +55,8 @@ func TestPager(t *testing.T) {
 	}
 }
 
-// While paging, the pager handles Ctrl-C and kinstall handles SIGTERM.
+// While the pager runs, kinstall ignores Ctrl-C and leaves it to the pager. SIGTERM still
+// interrupts kinstall.
 func TestSignalsWhilePaging(t *testing.T) {
 	for sig, want := range map[os.Signal]int{os.Interrupt: exitOK, syscall.SIGTERM: exitInterrupted} {
 		fifo := filepath.Join(t.TempDir(), "fifo")

@@ -14,7 +14,8 @@ import (
 	"github.com/kinstall/kinstall/provision/pki"
 )
 
-// withCopies gives each control-plane node a copy of a new pki directory and a lock file.
+// withCopies creates a pki directory and stores a copy of it on each fake control-plane node. Each
+// copy includes a lock file with the given content.
 func (th *testHarness) withCopies(lock string) {
 	t := th.t
 	t.Helper()

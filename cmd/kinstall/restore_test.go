@@ -77,8 +77,8 @@ func TestRestoreUndo(t *testing.T) {
 	if want := "All data of the cluster wuxia will be replaced with " + made + ". It was taken 60 minutes ago."; !strings.Contains(th.out.String(), want) {
 		t.Errorf("it does not say %q: %s", want, th.out.String())
 	}
-	// The message must suggest restoring the backup file. Running -undo again could undo the undo
-	// itself.
+	// The message must suggest restoring the backup file to resume. It must not suggest -undo
+	// again, because a second -undo could reverse the first one.
 	if said := th.err.String(); !strings.Contains(said, resumeCommand) || strings.Contains(said, "Run the same command again") {
 		t.Errorf("it does not say how to resume: %s", said)
 	}
@@ -121,7 +121,7 @@ func TestRestorePlan(t *testing.T) {
 	}
 }
 
-// No host is contacted if the backup cannot be restored.
+// The restore command rejects invalid arguments, an invalid inventory and an unusable backup.
 func TestRestoreRefuses(t *testing.T) {
 	th := backedUpLab(t)
 	content, err := os.ReadFile("lab.backup")

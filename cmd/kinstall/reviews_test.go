@@ -9,8 +9,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestReviews runs the kinstall commands of the workflows in docs/ci in order, as a CI runner
-// would. Each job has its own checkout, and receives the plan from an earlier job.
+// TestReviews runs the kinstall commands of the workflows in docs/ci, job by job, with a fake
+// fleet. The jobs share one directory, so a job can read the plan that an earlier job saved.
 func TestReviews(t *testing.T) {
 	for file, jobs := range map[string][]string{
 		"github.yaml": {"review", "plan", "apply", "drift"},
@@ -44,7 +44,7 @@ func TestReviews(t *testing.T) {
 				for _, command := range commands {
 					command, _, _ = strings.Cut(command, " >")
 					want := exitOK
-					if strings.Contains(command, "-detailed-exitcode") { // a missing file gives the plan a change to report
+					if strings.Contains(command, "-detailed-exitcode") { // the plan has changes, because a file is missing on a fake host
 						want = exitChanges
 					}
 					if code := th.run(strings.Fields(command)...); code != want {
@@ -56,7 +56,7 @@ func TestReviews(t *testing.T) {
 	}
 }
 
-// scripts returns the arguments of each kinstall command in a job.
+// The function scripts returns the arguments of each kinstall command in a CI job.
 func scripts(value any) []string {
 	var found []string
 	switch v := value.(type) {

@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/provision"
 )
 
-// rotation sets up a fake CA rotation. The first apply only creates a missing file on emei. Each
-// later apply advances the rotation by one stage.
+// The function rotation sets up a fake CA rotation. Each apply advances the rotation by one stage.
+// The exception is the first apply if th.changes is true: it only creates the missing file on emei.
 func rotation(th *testHarness) {
 	th.stage = resource.StageTrust
 	next := map[resource.Stage]resource.Stage{resource.StageTrust: resource.StageSign, resource.StageSign: resource.StageForget}

@@ -173,7 +173,7 @@ func TestSavedPlanKeepsNoVariables(t *testing.T) {
 	}
 }
 
-// overwritten simulates a manual edit of a managed file on a host.
+// The function overwritten simulates a manual edit of a managed file on a host.
 func overwritten(th *testHarness, host string) func(context.Context) error {
 	return func(context.Context) error {
 		o, ok := th.fleet.observed.Hosts[host]

@@ -27,7 +27,7 @@ const (
 	statusSchema  = "status.schema.json"
 )
 
-// notice mirrors the unexported type in package progress.
+// The type notice is a copy of the unexported type for notice events in package progress.
 type notice struct {
 	Type    string  `json:"type"`
 	Elapsed float64 `json:"elapsed"`
@@ -153,7 +153,8 @@ func eventTypes() map[string]any {
 	}
 }
 
-// words returns the enum schema for types with a fixed set of values.
+// The function words returns the enum schema for a type with a fixed set of values, and nil for any
+// other type.
 func words(of reflect.Type) *jsonschema.Schema {
 	var all []any
 	switch of {
@@ -191,7 +192,8 @@ func sameSchema(t *testing.T, name string, s *jsonschema.Schema) {
 	}
 }
 
-// compiled reads the schemas in docs. In strict mode, the schemas reject unknown attributes.
+// The function compiled reads and compiles the schemas in docs. If the argument "strictly" is true,
+// the schemas reject unknown attributes.
 func compiled(t *testing.T, strictly bool) map[string]*validator.Schema {
 	t.Helper()
 	compiler := validator.NewCompiler()

@@ -15,8 +15,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// fakePiece returns a piece that creates three files and counts its builds. Each file starts with
-// the given content.
+// fakePiece returns a fake component for the mirror. Each build of it increments *builds and
+// creates three files that start with the given content.
 func fakePiece(version, recipe, content string, builds *int) piece {
 	return piece{
 		name: "fake", version: version, recipe: recipe,
@@ -193,7 +193,7 @@ func TestFailureStartsNoMore(t *testing.T) {
 	cause := errors.New("compiler fell over")
 	started := 0
 	var pieces []piece
-	// The first two pieces take both build slots and fail. No other piece may start.
+	// The first two components take both build slots and fail. No other build may start.
 	var both sync.WaitGroup
 	both.Add(parallelPieces)
 	for n := range 2 * parallelPieces {
@@ -328,8 +328,8 @@ func TestCheckNamesEveryBadFile(t *testing.T) {
 	}
 }
 
-// The mirror must use the paths of the official locations, which inventories download from by
-// default.
+// The mirror must use the same paths as the official download sites, because inventories use those
+// paths by default.
 func TestLayout(t *testing.T) {
 	var got []string
 	pieces := append(clusterPieces(Default()), flannelPiece(Default()), kubeRouterPiece(Default(), &debian{}), dockerPiece(Default(), &debian{}), conformancePiece(Default()))

@@ -88,7 +88,7 @@ func TestFlags(t *testing.T) {
 	write("feature-gates", v.Kubernetes, gates)
 }
 
-// all returns the first submatch of every match.
+// The function all returns the first submatch of every match.
 func all(expression *regexp.Regexp, text string) []string {
 	var found []string
 	for _, match := range expression.FindAllStringSubmatch(text, -1) {

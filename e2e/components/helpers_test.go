@@ -37,7 +37,7 @@ func digest(t *testing.T, content string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// tree lists the files below dir.
+// The function tree lists the files below dir.
 func tree(t *testing.T, dir string) []string {
 	t.Helper()
 	var files []string

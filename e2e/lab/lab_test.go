@@ -181,8 +181,9 @@ func checkStates(t *testing.T, l *Lab, want ...State) {
 	}
 }
 
-// leftovers lists the lab's namespaces, cgroups, mounts, processes and files, other than the
-// operator and machine directories.
+// The function leftovers lists the lab's namespaces, cgroups, mounts and processes that still
+// exist. It also lists the lab's directory if the directory remains after the lab's namespace was
+// deleted.
 func leftovers(t *testing.T, l *Lab) []string {
 	t.Helper()
 	var found []string

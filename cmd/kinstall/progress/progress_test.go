@@ -95,7 +95,7 @@ func TestBriefReportsPhasesAndTheLongestStep(t *testing.T) {
 	plain := progress.NewPlain(&out, hosts, c.now)
 	plain.Brief = true
 	playEvents(progress.WithPhases(plain, map[plan.StepID]string{
-		"shaolin/file:/etc/hosts": "preparation", "emei/package:conntrack": "preparation", // the second step fails, so this phase never completes
+		"shaolin/file:/etc/hosts": "preparation", "emei/package:conntrack": "preparation", // the step on emei fails, so the phase "preparation" never completes
 		"shaolin/artifact:etcd": "etcd", "shaolin/unit:etcd.service": "etcd",
 	}), c, func(string) {})
 	golden(t, "brief.txt", out.String())
@@ -172,7 +172,7 @@ func (r *recorder) Tick() {
 	}
 }
 
-// screen emulates the terminal features that Live uses.
+// The type screen emulates the terminal features that progress.Live uses.
 type screen struct {
 	lines  []string
 	row    int
