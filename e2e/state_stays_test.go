@@ -135,9 +135,9 @@ spec:
 ` + onEachNode("stays", `[sh, -c, "trap 'exit 0' TERM; mkdir -p /www && hostname >/www/index.html && httpd -f -p 8080 -h /www & wait"]`) + `        ports: [{containerPort: 8080, hostPort: 8088}]
 `
 
-// missingFor checks the pod connectivity in a cluster of two nodes, and returns the first failure
-// or "". Each pod must reach the other pod, the Service by name, the API, and the other node's host
-// port.
+// missingFor checks pod connectivity in a cluster of two nodes. It describes the first failure, or
+// returns "" if there is none. Each pod must reach the other pod, the Service by name, the API
+// server and the other node's host port.
 func (w *world) missingFor(t *testing.T, nodes map[string]string) string {
 	t.Helper()
 	pods := podsByNode(t, w, "stays")
@@ -156,7 +156,7 @@ func (w *world) missingFor(t *testing.T, nodes map[string]string) string {
 	return ""
 }
 
-// repaired returns the log of a host's repair service since the given time.
+// The method `repaired` returns the log of a host's repair service since the given time.
 func (w *world) repaired(t *testing.T, host, since string) string {
 	t.Helper()
 	return w.ssh(t, host, fmt.Sprintf("journalctl --quiet --no-pager -o cat --since %q -u kinstall-repair.service", since))

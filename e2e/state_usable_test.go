@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// TestStateUsable creates faults before and after installation. The faults prevent pods from
-// starting, reaching each other or resolving names. Plan and apply must report each fault until it
-// is fixed.
+// TestStateUsable creates faults before and after installation. Each fault keeps pods from starting
+// or breaks their networking or DNS. The commands plan and apply must report each fault until it is
+// fixed.
 func TestStateUsable(t *testing.T) {
 	partOf(t, "states")
 	w := newWorld(t, "e2e-usable", kubernetes("usable")...)
@@ -24,7 +24,8 @@ func TestStateUsable(t *testing.T) {
 	})
 }
 
-// saysSo runs plan and apply. Both must name the fault and its fix.
+// saysSo runs `kinstall plan` and `kinstall apply`. Both must exit with a nonzero code and print
+// all the given texts, which describe a fault and its fix.
 func saysSo(t *testing.T, w *world, want ...string) {
 	t.Helper()
 	planned := w.run(t, "plan", "-detailed-exitcode", w.inventory)

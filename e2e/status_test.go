@@ -9,12 +9,13 @@ import (
 	"time"
 )
 
-// TestStatus causes a series of faults in a running cluster. Status must report each fault at the
-// top of its output, and report a healthy cluster after the fix.
+// TestStatus causes a series of faults in a running cluster. `kinstall status` must report each
+// fault at the top of its output, and must report a healthy cluster after the fix.
 func TestStatus(t *testing.T) {
 	partOf(t, "operations")
 	w := newWorld(t, "e2e-status", kubernetes("vip")...)
-	for _, host := range []string{"wudang", "emei"} { // three members, so that etcd tolerates one failure
+	// Add two etcd members, so that etcd has three and tolerates one failure.
+	for _, host := range []string{"wudang", "emei"} {
 		w.edit(t, `host "`+host+`" {`, `host "`+host+`" {`+"\n  roles = [\"etcd\"]")
 	}
 	const renewed = `cert_renew_before = "1h"`
@@ -22,8 +23,8 @@ func TestStatus(t *testing.T) {
 	w.edit(t, routesBlock, "etcd {\n  args = { \"quota-backend-bytes\" = \"16777216\" }\n}\n\n"+routesBlock)
 	w.apply(t)
 
-	// says waits until the findings at the top of the `kinstall status` output contain the given
-	// text. If the text is "", it waits until the cluster is reported as healthy.
+	// The function `says` waits until the findings at the top of the `kinstall status` output
+	// contain the given text. If the text is "", it waits until the cluster is reported as healthy.
 	says := func(t *testing.T, text string) {
 		t.Helper()
 		code := 1

@@ -52,7 +52,7 @@ step "last" {
 	t.Run("a registry ends an upload that began at the other", func(t *testing.T) {
 		w.put(t, "steps/registry.yml", []byte("version: 0.1\nstorage: {filesystem: {rootdirectory: /var/lib/docker-registry}}\nhttp: {addr: \":5000\"}\n"), 0o600)
 		w.with(t, step("registry"), func() {
-			w.answers(t, "http://10.89.0.10:5000/v2/", "{}") // the load balancer
+			w.answers(t, "http://10.89.0.10:5000/v2/", "{}") // this is the load balancer's address
 			begun, said := w.request(t, http.MethodPost, "http://10.89.0.11:5000/v2/app/blobs/uploads/", "")
 			if begun.StatusCode != http.StatusAccepted {
 				t.Fatalf("%s: %s", begun.Status, said)

@@ -143,7 +143,7 @@ func TestUpgrade(t *testing.T) {
 	})
 }
 
-// sound checks that no kubelet is newer than the oldest API server.
+// The function `sound` checks that no kubelet is newer than the oldest API server.
 func sound(t *testing.T, w *world, all []string) {
 	t.Helper()
 	oldest := ""
@@ -173,7 +173,9 @@ func upgradedTo(t *testing.T, w *world, all []string, version string) {
 		t.Errorf("%d nodes, not %d", len(lines), len(all))
 	}
 	for _, host := range masters {
-		if runs := w.ssh(t, host, "/proc/$(pidof kube-apiserver)/exe --version"); !strings.Contains(runs, version) { // firewalls block queries from outside
+		// Ask the running binary for its version, because firewalls block queries from outside the
+		// host.
+		if runs := w.ssh(t, host, "/proc/$(pidof kube-apiserver)/exe --version"); !strings.Contains(runs, version) {
 			t.Errorf("the API server of %s: %s", host, runs)
 		}
 		for _, name := range []string{"kube-controller-manager", "kube-scheduler"} {
@@ -184,7 +186,8 @@ func upgradedTo(t *testing.T, w *world, all []string, version string) {
 	}
 }
 
-// badVersion offers a version whose API server image lacks the binary.
+// badVersion tries to upgrade to a fake Kubernetes version whose API server image has no API server
+// binary. The apply must fail and roll back without losing an API request.
 func badVersion(t *testing.T, w *world, mirror, good string) {
 	version := components.Default().Kubernetes
 	bad := inventory.MinorOf(version) + ".99"

@@ -41,7 +41,8 @@ type world struct {
 // preparedDir is the temporary directory that prepared() creates. It is "" before the first call.
 var preparedDir string
 
-// prepared builds the mirror and the kinstall binary once per process. All tests share them.
+// The function `prepared` builds the artifact mirror and the kinstall binary once per process. All
+// tests share them.
 var prepared = sync.OnceValues(func() (world, error) {
 	cache, err := components.DefaultCacheDir()
 	if err != nil {
@@ -96,8 +97,9 @@ func buildPrevious(t *testing.T) {
 	}
 }
 
-// pinPreviousEtcd adds an etcd block with the previous version, and returns the block. The mirror
-// lacks the default etcd of the previous Kubernetes version.
+// pinPreviousEtcd adds an etcd block to the inventory that selects the previous etcd version, and
+// returns the block. This is needed because the mirror lacks the etcd version that the previous
+// Kubernetes version uses by default.
 func (w *world) pinPreviousEtcd(t *testing.T) string {
 	t.Helper()
 	block := fmt.Sprintf("etcd {\n  version = %q\n}\n\n", components.Previous().Etcd)
@@ -115,7 +117,8 @@ func partOf(t *testing.T, part string) {
 	}
 }
 
-// toolboxFile is the toolbox image archive next to each inventory.
+// toolboxFile is the file name of the toolbox image archive, which is stored next to each test
+// inventory.
 const toolboxFile = "toolbox.tar"
 
 func TestMain(m *testing.M) {
@@ -135,8 +138,9 @@ const (
 	nodesPart      = "testdata/sandbox-nodes.hcl"
 )
 
-// kubernetes returns the paths of the inventory fragments for a test cluster: testdata/STORY.hcl,
-// and the shared settings that Kubernetes nodes need in the lab.
+// The function `kubernetes` returns the paths of the inventory fragments for a test cluster. The
+// argument names the cluster's own fragment in testdata. The other fragments hold the shared
+// settings that Kubernetes nodes need in the lab.
 func kubernetes(story string) []string {
 	return []string{"testdata/" + story + ".hcl", operatorPart, containersPart, nodesPart}
 }
@@ -346,7 +350,7 @@ func (w *world) ssh(t *testing.T, machine, command string) string {
 	return strings.TrimSpace(stdout.String())
 }
 
-// unchanged expects that a plan finds nothing to do.
+// The method `unchanged` fails the test unless `kinstall plan` finds nothing to do.
 func (w *world) unchanged(t *testing.T, flags ...string) {
 	t.Helper()
 	if r := w.run(t, append([]string{"plan", "-detailed-exitcode", w.inventory}, flags...)...); r.code != 0 {
@@ -354,7 +358,7 @@ func (w *world) unchanged(t *testing.T, flags ...string) {
 	}
 }
 
-// settles waits until a plan finds nothing to do.
+// The method `settles` waits until a plan finds nothing to do.
 func (w *world) settles(t *testing.T, limit time.Duration, when string) {
 	t.Helper()
 	eventually(t, limit, "nothing to do "+when, func() string {
@@ -427,10 +431,10 @@ func (w *world) create(t *testing.T, manifest string) {
 	w.mustKubectl(t, "apply", "-f", file)
 }
 
-// eventually polls condition() until it returns "", and returns the time that this took. The test
-// fails when the time limit is exceeded. While the condition is not met, condition() must return a
-// non-empty description. Don't return only a program's output, because empty output would count as
-// success.
+// The function `eventually` polls condition() until it returns "", and returns the time that this
+// took. The test fails when the time limit is exceeded. While the condition is not met, condition()
+// must return a non-empty description. Don't return only a program's output, because empty output
+// would count as success.
 func eventually(t *testing.T, limit time.Duration, what string, condition func() string) time.Duration {
 	t.Helper()
 	begin := time.Now()
@@ -450,8 +454,8 @@ func eventually(t *testing.T, limit time.Duration, what string, condition func()
 
 var signs = regexp.MustCompile(`(?m)^  ([+~±↻?-]) (\S+) (\S+)`)
 
-// changed lists the resources that a printed plan changes. Each entry has the form "HOST SIGN KIND
-// NAME".
+// The function `changed` lists the resources that a printed plan changes. Each entry has the form
+// "HOST SIGN KIND NAME".
 func changed(printed string) []string {
 	var all []string
 	host := ""

@@ -150,9 +150,9 @@ func run(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// list returns the files in a compressed archive, each with its mode and the start of its first
-// line. It also checks that every file belongs to root and has the commit's time as its
-// modification time.
+// The function `list` returns the files in a compressed archive, each with its mode and the start
+// of its first line. It also checks that every file belongs to root and has the commit's time as
+// its modification time.
 func list(t *testing.T, archive string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
@@ -193,7 +193,7 @@ func unzip(t *testing.T, r io.Reader) io.Reader {
 	return z
 }
 
-// member returns a file from an ar archive, the format of a .deb (deb(5)).
+// The function `member` returns a file from an ar archive, the format of a .deb (deb(5)).
 func member(t *testing.T, archive, name string) string {
 	t.Helper()
 	const header = 60

@@ -16,8 +16,8 @@ import (
 )
 
 // When a worker is added, each existing host gets one more line in /etc/hosts and in kinstall's
-// copy of that file. Some pod networks also list all hosts in their configuration. With such a
-// network, the network daemons restart, but nothing else does.
+// copy of those entries. Nothing restarts, except the network daemons of pod networks that list all
+// hosts in their configuration.
 func TestAddingAWorkerBarelyChangesOtherHosts(t *testing.T) {
 	all := networks()
 	all["routes"] = inventory.Network{Kind: inventory.NetworkRoutes}

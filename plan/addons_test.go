@@ -59,7 +59,9 @@ items:
 - {apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: carts.example.com}}
 `
 
-// withAddons compiles an example with two add-ons: "shop", and "later", which depends on "shop".
+// withAddons compiles an example inventory with two add-ons, named "shop" and "later". The add-on
+// "later" depends on "shop", and its manifest is the last argument. The second result is the text
+// of the diagnostics.
 func withAddons(t *testing.T, later string) (*Plan, string) {
 	t.Helper()
 	inv := load(t, "three-masters")
@@ -141,9 +143,9 @@ func TestDuplicateAddonObject(t *testing.T) {
 	}
 }
 
-// addonDelta returns the delta of a cluster with these add-ons, and the action of each step. The
-// parameter answers holds the API's responses. The parameter recorded lists the resource IDs in the
-// host's state file.
+// addonDelta returns the delta of a cluster with the given add-ons, and the action of each add-on
+// step. The map `answers` holds the API server's responses. The list `recorded` holds the resource
+// IDs in the host's state file.
 func addonDelta(t *testing.T, addons []*inventory.Addon, answers map[fact.Key]any, recorded ...string) (*Delta, map[string]resource.Action) {
 	t.Helper()
 	inv := load(t, "single")

@@ -17,7 +17,8 @@ const (
 )
 
 // withPolicies compiles an inventory with one control-plane node and the given additional HCL
-// blocks. The parameter files maps each local file that the blocks name to its content.
+// blocks. The map `files` holds the contents of the local files that those blocks refer to. If
+// compilation fails, the plan is nil and the second result is the error text.
 func withPolicies(t *testing.T, blocks string, files map[string]string) (*Plan, string) {
 	t.Helper()
 	text, err := os.ReadFile("../inventories/single.hcl")
@@ -36,7 +37,8 @@ func withPolicies(t *testing.T, blocks string, files map[string]string) (*Plan, 
 	return p, ""
 }
 
-// A file that an API server would reject is reported by name before anything is changed.
+// If an API server would reject an audit or admission file, compilation fails with an error that
+// names the file.
 func TestPolicyFiles(t *testing.T) {
 	const policy = "audit {\n  policy_file = \"audit.yaml\"\n}\n"
 	const webhook = "audit {\n  webhook_file = \"hook.yaml\"\n}\n"

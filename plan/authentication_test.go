@@ -24,7 +24,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// somebody returns a self-signed certificate and its key, in PEM.
+// The function `somebody` returns a self-signed certificate and its key, in PEM.
 func somebody(t *testing.T) (certificate, key []byte) {
 	t.Helper()
 	_, private, err := ed25519.GenerateKey(rand.Reader)
@@ -202,8 +202,8 @@ func withPoliciesOf(t *testing.T, version, blocks string, files map[string]strin
 	return p, ""
 }
 
-// All errors for which an API server would reject a file are reported at once, with file and line.
-// The messages reveal no secrets.
+// If an API server would reject an authentication or authorization file, kinstall reports all
+// errors in the file at once, with line numbers. The messages reveal no secrets.
 func TestAuthenticationAndAuthorizationFileErrors(t *testing.T) {
 	ca, key := somebody(t)
 	const config = "authentication {\n  config_file = \"f\"\n}\n"

@@ -43,8 +43,8 @@ authorization {
 }
 `
 
-// The API server always uses the Node and RBAC authorizers. Each webhook authorizer is at the
-// position in the list that the inventory sets. Only root can read a webhook's kubeconfig.
+// The API server always uses the Node and RBAC authorizers. A webhook authorizer comes after RBAC,
+// unless the inventory sets before_rbac. Only root can read a webhook's kubeconfig.
 func TestAuthorizationWebhooks(t *testing.T) {
 	files := map[string]string{"late.yaml": goodWebhook, "early.yaml": strings.TrimSuffix(strings.Replace(goodWebhook, "hush", "hush2", 1), "\n")}
 	for _, version := range versions() {

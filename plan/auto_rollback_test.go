@@ -46,9 +46,9 @@ func TestChangesWithAutoRollback(t *testing.T) {
 	}
 }
 
-// Some network changes could make a host unreachable. Such a change must first succeed on the
-// running host, where it can be rolled back automatically. Only then is the file written that
-// repeats the change at boot.
+// Some network changes could make a host unreachable. kinstall first makes such a change on the
+// running host, where it can be rolled back automatically. Only after that succeeds does kinstall
+// write the file that repeats the change at boot.
 func TestBootFilesWaitForChangesWithAutoRollback(t *testing.T) {
 	checked := 0
 	for name, inv := range variants(t) {

@@ -20,7 +20,7 @@ func TestBackupBeforeRiskyChanges(t *testing.T) {
 		inventory func(*inventory.Inventory)
 		observed  func(*etcdCase)
 		limit     []string
-		want      string // "HOST LABEL" of the snapshot
+		want      string // the expected snapshot, as "HOST LABEL"; "" for no snapshot
 		risk      string
 	}{
 		"no change":            {},

@@ -107,7 +107,7 @@ func (testCA) Stage(string) resource.Stage { return "" }
 func (a testCA) Exists(string) bool { return true }
 
 func (testCA) EncryptionKeys() map[string]resource.EncryptionKeyFile {
-	// Use the encryption key that the golden test inventory with encryption names.
+	// One golden test inventory enables encryption and refers to a key with this name.
 	return map[string]resource.EncryptionKeyFile{"2026-11": {Length: 32, Fingerprint: resource.Fingerprint(make([]byte, 32))}}
 }
 
@@ -153,11 +153,13 @@ func (a testCA) issue(t testing.TB, c resource.Certificate) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return bytes.Clone(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})) // copy to an exact-size slice, so that it uses as much memory as a file that was read from a host
+	// Clone the result to drop its spare capacity. It then uses as much memory as a file that was
+	// read from a host.
+	return bytes.Clone(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 }
 
-// installed returns the observed state of hosts that match the plan. It omits all facts that the
-// plan does not query.
+// The function `installed` returns the observed state of hosts that match the plan. It omits all
+// facts that the plan does not query.
 func installed(t testing.TB, p *Plan, a testCA) Observed {
 	observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
 	steps := map[string][]Step{}
@@ -188,7 +190,7 @@ func installed(t testing.TB, p *Plan, a testCA) Observed {
 	return observed
 }
 
-// settle adds the facts that a host reports when a resource is in its desired state.
+// The function `settle` adds the facts that a host reports when a resource is in its desired state.
 func settle(t testing.TB, facts fact.Set, r resource.Resource, a testCA) {
 	t.Helper()
 	put := func(kind fact.Kind, name string, value any) { facts.Put(fact.Key{Kind: kind, Name: name}, value) }
@@ -316,8 +318,8 @@ func BenchmarkCompile(b *testing.B) {
 	})
 }
 
-// BenchmarkQueries measures building each host's queries. BenchmarkScripts also builds the probe
-// scripts.
+// BenchmarkQueries measures the time to build each host's queries. Unlike BenchmarkScripts, it does
+// not build the probe scripts.
 func BenchmarkQueries(b *testing.B) {
 	onLarge(b, func(b *testing.B, inv *inventory.Inventory) {
 		p := compileWith(b, inv, noAuthorities{})
@@ -340,8 +342,8 @@ func BenchmarkScripts(b *testing.B) {
 	})
 }
 
-// scripts builds the probe scripts for every nth host of the inventory, starting at index from. It
-// returns their total size.
+// The function `scripts` builds the probe scripts for a share of the hosts, and returns their total
+// size. It uses the hosts at the indexes from, from+nth, from+2*nth, and so on.
 func scripts(b testing.TB, p *Plan, from, nth int) (size int) {
 	for i := from; i < len(p.Inventory.Hosts); i += nth {
 		h := &p.Inventory.Hosts[i]
@@ -406,7 +408,7 @@ func BenchmarkPlan(b *testing.B) {
 // liveHeap returns the size of the live heap, in bytes.
 func liveHeap() float64 {
 	runtime.GC()
-	runtime.GC() // a second cycle frees the memory that the first one swept
+	runtime.GC() // some memory, such as the contents of a sync.Pool, is freed only in a second cycle
 	var stats runtime.MemStats
 	runtime.ReadMemStats(&stats)
 	return float64(stats.HeapAlloc)

@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// warnings compiles and returns the details of all warnings.
+// The function `warnings` compiles an inventory and returns the detail text of each warning.
 func warnings(t *testing.T, inv *inventory.Inventory, cas Authorities) []string {
 	t.Helper()
 	_, diags := Compile(inv, ProposeLock(inv, inventory.Lock{}, digests(inv)), nil, cas, operatorFiles(inv))
@@ -53,7 +53,7 @@ func TestCAKeepsKeyWhenAlgorithmChanges(t *testing.T) {
 	}
 }
 
-// below is a simulated pki directory whose CAs are intermediate CAs, signed by a parent CA.
+// The type `below` simulates a pki directory whose CAs are intermediate CAs, signed by a parent CA.
 type below struct{ endingAuthorities }
 
 func (below) Chain(name string) []byte { return []byte("the chain of " + name) }

@@ -28,7 +28,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite golden files")
 
-// noAuthorities is a pki directory before the first apply.
+// noAuthorities simulates a pki directory before the first apply, when it has no CAs yet.
 type noAuthorities struct{}
 
 func (noAuthorities) Certificate(string) []byte { return nil }
@@ -69,7 +69,8 @@ func load(t testing.TB, name string) *inventory.Inventory {
 	return inv
 }
 
-// networks returns the pod networks that no golden case uses.
+// The function networks returns a set of pod network configurations, by name. Tests substitute them
+// for the network of the lab inventory.
 func networks() map[string]inventory.Network {
 	const version = "0.28.11"
 	return map[string]inventory.Network{
@@ -82,7 +83,7 @@ func networks() map[string]inventory.Network {
 	}
 }
 
-// dual makes an inventory dual-stack.
+// The function `dual` makes an inventory dual-stack.
 func dual(inv *inventory.Inventory) *inventory.Inventory {
 	inv.Cluster.PodCIDRv6, inv.Cluster.PodSubnetSizeV6 = prefix("fd00:10:244::/56"), 64
 	inv.Cluster.ServiceCIDRv6 = prefix("fd00:10:96::/112")
@@ -97,7 +98,7 @@ func dual(inv *inventory.Inventory) *inventory.Inventory {
 	return inv
 }
 
-// dualNetworks returns the networks of the dual-stack golden cases.
+// dualNetworks returns the pod networks that are tested with dual-stack, by name.
 func dualNetworks() map[string]inventory.Network {
 	all := map[string]inventory.Network{
 		"routes":   {Kind: inventory.NetworkRoutes},
@@ -111,8 +112,8 @@ func dualNetworks() map[string]inventory.Network {
 	return all
 }
 
-// variants returns inventories by name: the golden cases, and the lab inventory with each pod
-// network.
+// The function `variants` returns all test inventories by name. They are the golden test cases in
+// testdata/compile, and the lab inventory with each pod network.
 func variants(t testing.TB) map[string]*inventory.Inventory {
 	t.Helper()
 	all := map[string]*inventory.Inventory{}

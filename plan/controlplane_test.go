@@ -50,7 +50,7 @@ func TestControlPlaneUsesLocalAPIServer(t *testing.T) {
 	}
 }
 
-// awaited returns a step's transitive dependencies.
+// The function `awaited` returns a step's transitive dependencies.
 func awaited(after map[StepID][]StepID, id StepID) map[StepID]bool {
 	seen := map[StepID]bool{}
 	var walk func(StepID)

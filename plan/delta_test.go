@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// bare returns the observation of a freshly installed machine.
+// The function `bare` returns the observation of a freshly installed machine.
 func bare(p *Plan, h inventory.Host) Observation {
 	hostname := h.Name
 	if p.Inventory.Preparation.SetHostname {
@@ -61,7 +61,8 @@ func bareAnswer(q fact.Query) any {
 	return fact.Value{}
 }
 
-// On fresh machines every step is a change, there are no problems, and there is no rolling update.
+// On fresh machines, nearly every step is a change. The plan reports no problems and needs no
+// rolling update.
 func TestDeltaOfFreshMachines(t *testing.T) {
 	for name, inv := range variants(t) {
 		p := compile(t, inv)

@@ -36,9 +36,9 @@ func TestDestructiveChanges(t *testing.T) {
 			inv.AtRest = &inventory.AtRest{Provider: inventory.ProviderSecretbox, Resources: resources, Key: key}
 		}
 	}
-	// The helper function change returns the delta for editing the inventory of a running cluster.
-	// The cluster was installed with the edit base, and the new inventory also has the edit next.
-	// The functions in adjust modify the observed state.
+	// The function `change` builds the delta for an inventory edit on a running cluster. The
+	// installed inventory is the lab inventory modified by `base`. The new inventory is also
+	// modified by `next`. The functions in `adjust` modify the observed state.
 	change := func(base, next edit, adjust ...func(Observed)) func() *Delta {
 		return func() *Delta {
 			old, p := labWith(t, keys, base), labWith(t, keys, base, next)

@@ -7,8 +7,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// CoreDNS pods are required to run on different nodes. The requirement is left out if it could
-// leave a pod without a node to run on.
+// CoreDNS has a required anti-affinity rule, which puts its pods on different nodes. kinstall omits
+// the rule if it could make a pod unschedulable.
 func TestDNSPodsOnDifferentNodes(t *testing.T) {
 	for _, tc := range []struct {
 		name, inventory string

@@ -9,9 +9,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Two control-plane nodes may have different keys with the same name, for example after a mistake
-// with backups. The key that is not in the pki directory is reported, regardless of the order of
-// the nodes.
+// Two control-plane nodes may have different encryption keys with the same name, for example after
+// a mistake with backups. The pki directory has only one of these keys. The other key must be
+// reported as lost, regardless of the order of the nodes.
 func TestDifferentEncryptionKeysWithSameName(t *testing.T) {
 	key := func(fingerprint string) resource.StorageKey {
 		return resource.StorageKey{Provider: inventory.ProviderSecretbox, Name: "one", Fingerprint: fingerprint}

@@ -27,8 +27,9 @@ func withMembers(t *testing.T, a testCA, names ...string) *Plan {
 	return compileWith(t, inv, a)
 }
 
-// becomes returns the observed state of a healthy cluster that was installed with the plan in the
-// parameter old. The caller diffs the plan in the parameter next against this state.
+// The function `becomes` returns the observed state of a healthy cluster that was installed with
+// the plan `old`. The state also answers the queries of the plan `next`, so that the caller can
+// diff `next` against it.
 func becomes(t *testing.T, a testCA, old, next *Plan) Observed {
 	t.Helper()
 	observed := installed(t, old, a)
@@ -54,7 +55,8 @@ func becomes(t *testing.T, a testCA, old, next *Plan) Observed {
 		}
 	}
 	for _, s := range old.Steps {
-		if file, ok := s.Resource.(resource.File); ok && file.Path == layout.BootstrapFile { // this file does not change after the bootstrap
+		// etcd's bootstrap file keeps the content that the old plan wrote.
+		if file, ok := s.Resource.(resource.File); ok && file.Path == layout.BootstrapFile {
 			observed.Hosts[s.Host].Facts.Put(fact.Key{Kind: fact.KindFile, Name: layout.BootstrapFile}, fact.File{
 				Exists: true, Type: "file", Mode: file.Own().Mode, Owner: "root", Group: "root", SHA256: file.Digest(), Content: []byte(file.Content), HasContent: true})
 		}
@@ -64,8 +66,9 @@ func becomes(t *testing.T, a testCA, old, next *Plan) Observed {
 	return observed
 }
 
-// ordered returns the delta's changes in a valid execution order. The steps that belong to one Turn
-// of a rolling update stay together. A dependency cycle fails the test.
+// The function `ordered` returns the changing steps of a delta in a valid execution order. In a
+// rolling update, the steps that update one service on one host stay together. A dependency cycle
+// fails the test.
 func ordered(t *testing.T, d *Delta) []StepID {
 	t.Helper()
 	nodes := d.Graph()

@@ -34,7 +34,8 @@ func (c *etcdCase) counter(value string) {
 	c.Cluster.Put(fact.Key{Kind: fact.KindEtcd, Name: counterPrefix}, fact.Etcd{Keys: map[string]string{counterPrefix + "2": value}})
 }
 
-// crash makes members crash with the given log. etcd stops responding if a majority has crashed.
+// The method crash marks the etcd members on the given hosts as crashed, with the given log output.
+// If more than one of the three members has crashed, etcd stops responding.
 func (c *etcdCase) crash(log string, hosts ...string) {
 	for i, m := range c.members.Members {
 		if slices.Contains(hosts, m.Name) {

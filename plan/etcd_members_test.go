@@ -40,13 +40,14 @@ type etcdStory struct {
 	//   - state: hosts whose state file records the etcd unit
 	//   - lived: hosts whose state file records API objects
 	data, state, lived string
-	// The field begun is the initial member list in the bootstrap file of each host that has etcd
-	// data. If it is "", the files match the plan.
+	// The field `begun` lists the hosts that etcd was bootstrapped with. Each host that has etcd
+	// data has this list in its bootstrap file. If the field is "", those files match the plan.
 	begun string
 	limit string
-	// elsewhere lists the hosts that were queried although the plan excludes them.
+	// The field `elsewhere` lists the hosts that were queried although -limit excludes them from
+	// the plan.
 	elsewhere string
-	want      []string // problems: "HOST: beginning of the summary"
+	want      []string // expected problems, each as "HOST: beginning of the summary"
 	steps     []string // expected membership changes
 }
 
@@ -210,7 +211,7 @@ func TestEtcdMembershipPlan(t *testing.T) {
 		{name: "three to four", roles: three + " huashan", data: three, state: three, list: "emei! shaolin! wudang!", steps: []string{
 			"add huashan (emei shaolin wudang)", "start huashan (*huashan emei shaolin wudang)", "promote huashan (*huashan emei shaolin wudang)"}},
 
-		// Members are removed, the leader last.
+		// Members are removed one at a time. If the leader is among them, it is removed last.
 		{name: "two to one", roles: "shaolin", data: "shaolin wudang", state: three, list: "shaolin! wudang!", steps: []string{"remove wudang in the end (shaolin wudang)"}},
 		{name: "three to one", roles: "shaolin", data: three, state: three, lived: three, list: "emei! shaolin! wudang!", steps: []string{
 			"remove wudang in the end (emei shaolin wudang)", "remove emei in the end (emei shaolin)"}},

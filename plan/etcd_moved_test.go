@@ -14,7 +14,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// renumbered builds the inventory that a draft describes, and gives the named hosts new addresses.
+// The function `renumbered` builds the inventory that a draft describes, and gives the named hosts
+// new addresses.
 func renumbered(t *testing.T, d draft, hosts ...string) *inventory.Inventory {
 	inv := loadDraft(t, d)
 	for i, h := range inv.Hosts {

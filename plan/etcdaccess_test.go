@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Every etcd client certificate identifies either a known etcd user or an etcd member. No worker
-// gets the certificate of a user that has etcd's root role.
+// Every etcd client certificate identifies either a known etcd user or an etcd member. Only
+// control-plane nodes and etcd members get a certificate with etcd's root role.
 func TestEveryEtcdClientIsAUserOrMember(t *testing.T) {
 	clients := map[string]component.EtcdUser{}
 	for _, c := range component.EtcdUsers() {

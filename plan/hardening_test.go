@@ -20,7 +20,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// rendered holds the files that a plan writes on one host.
+// The type `rendered` holds the files that a plan writes on one host.
 type rendered struct {
 	text  map[string]string // content by path
 	files map[string]hardeningtest.File
@@ -61,7 +61,8 @@ var (
 	etcdEnvForm = regexp.MustCompile(`(?m)^(ETCD_[A-Z_]+)="(.*)"$`)
 )
 
-// seen returns the facts that a hardening check would observe on the running host.
+// The method `seen` returns the facts that a hardening check would observe on a host that runs with
+// these files.
 func (r *rendered) seen(t *testing.T) hardeningtest.Seen {
 	t.Helper()
 	seen := hardeningtest.Seen{Flags: map[string]map[string]string{}, Users: map[string]string{}, Files: maps.Clone(r.files)}
@@ -122,8 +123,8 @@ func versions() []string {
 	return all
 }
 
-// hardened compiles three control-plane nodes and a worker with the given version and hardening
-// level.
+// The function `hardened` compiles three control-plane nodes and a worker with the given version
+// and hardening level.
 func hardened(t *testing.T, version, level string) *Plan {
 	t.Helper()
 	text, err := os.ReadFile("../inventories/three-masters.hcl")
@@ -148,8 +149,8 @@ func loadText(t *testing.T, text string) *inventory.Inventory {
 	return inv
 }
 
-// The files that are rendered for a hardening level pass every check of that level. Files that are
-// rendered for a lower level fail the checks that only the level "cis" requires.
+// At each hardening level, the rendered files pass every check of that level. At the level
+// "baseline", they fail the checks that only the level "cis" requires.
 func TestHardeningIsRendered(t *testing.T) {
 	for _, version := range versions() {
 		for _, level := range []string{inventory.HardeningCIS, inventory.HardeningBaseline} {
@@ -171,7 +172,8 @@ func TestHardeningIsRendered(t *testing.T) {
 	}
 }
 
-// valueAgainst returns a value that violates a requirement, or false if no value does.
+// valueAgainst returns a value that violates a requirement. The second result is false if there is
+// no such value.
 func valueAgainst(is hardening.Is) (string, bool) {
 	switch {
 	case is.Nothing:
@@ -188,7 +190,8 @@ func valueAgainst(is hardening.Is) (string, bool) {
 	return "", false
 }
 
-// violate returns copies of the rendered files in which the checked value is missing or wrong.
+// The method `violate` returns copies of the rendered files in which the checked value is missing
+// or wrong.
 func (r *rendered) violate(t *testing.T, test any) []*rendered {
 	t.Helper()
 	changed := func(file, text string) *rendered {

@@ -121,7 +121,7 @@ func TestHistoryIsWrittenOnlyWhenNeeded(t *testing.T) {
 	c := newRecordedCluster(t)
 	written := func() []string {
 		d := c.diff(c.applied)
-		d.Items = nil // no changes
+		d.Items = nil // simulate an apply that has nothing to change
 		file := d.HistoryOnSuccess(Run{By: "anna"})
 		c.write(file)
 		return slices.Concat(d.HistoryAtStart(Run{}).Hosts, file.Hosts)

@@ -30,7 +30,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// hostile returns values that are dangerous in some context. Each value does one of these things:
+// The function `hostile` returns values that are dangerous in some context. Each value does one of
+// these things:
 //   - ends a line, string or document
 //   - is expanded by a shell, systemd, Kubernetes or a template
 //   - escapes a directory
@@ -71,8 +72,9 @@ func hostile() map[string]string {
 	}
 }
 
-// neutral returns harmless values. The test renders the files with the first of these values that
-// an attribute accepts, and compares the files for each hostile value with that result.
+// The function `neutral` returns harmless values. For each attribute, the test renders the files
+// with the first harmless value that the attribute accepts. Those files are the baseline for
+// comparing the files rendered with hostile values.
 func neutral() []string { return []string{"plain", "10", "/srv/plain", "https://plain.example"} }
 
 // textAttribute describes an inventory attribute or block label that accepts free text. The tests
@@ -88,7 +90,7 @@ func literal(s string) string {
 	return string(hclwrite.TokensForValue(cty.StringVal(s)).Bytes())
 }
 
-// needed returns the required attributes of the test inventory's blocks.
+// The function `needed` returns the required attributes of the test inventory's blocks.
 func needed() map[string][]string {
 	return map[string][]string{
 		"cluster":                        {`version = "1.36.3"`},
@@ -130,7 +132,7 @@ func needed() map[string][]string {
 	}
 }
 
-// labels returns the default label of each block that needs one.
+// The function `labels` returns the default label of each block that needs one.
 func labels() map[string]string {
 	return map[string]string{"file": "/srv/file", "mount": "/srv/mount", "cluster": "c", "host": "b", "pool": "p", "network": "routes", "runtime": "containerd", "load_balancer": "nginx", "registry": "registry.example.com", "signer": "cfssl", "oidc": "corp", "webhook": "policy", "stub": "corp.example"}
 }
@@ -160,8 +162,8 @@ func keyOf(a textAttribute) string {
 	return "plain"
 }
 
-// narrowed reports whether a block path names a block inside a pool or host block that overrides a
-// cluster-wide block.
+// The function `narrowed` reports whether a block path leads to an override of a cluster-wide
+// block. An example is a kubelet block inside a pool or host block.
 func narrowed(path []string) bool {
 	return len(path) > 1 && (path[0] == "pool" || path[0] == "host") && path[1] != "ssh"
 }
@@ -258,8 +260,8 @@ var caPEM = sync.OnceValues(func() ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), err
 })
 
-// rendered loads and compiles an inventory, and returns the values in the rendered files (see
-// Plan.ReadBack). The map is nil if the inventory is rejected.
+// The function `rendered` loads and compiles an inventory, and returns the values in the rendered
+// files (see Plan.ReadBack). The map is nil if the inventory is rejected.
 func rendered(t *testing.T, text string) (map[string]string, hcl.Diagnostics) {
 	t.Helper()
 	inv, lock, diags := inventory.Load("/inventories/inventory.hcl", inventory.Options{HomeDir: "/home/operator", ReadFile: func(path string) ([]byte, error) {
@@ -304,7 +306,7 @@ func rendered(t *testing.T, text string) (map[string]string, hcl.Diagnostics) {
 		files[a.WebhookFile] = webhook
 	}
 	if a := inv.AtRest; a != nil {
-		files[a.KeyFile] = []byte(strings.Repeat("YWFh", 10) + "YWE=\n") // 32 bytes
+		files[a.KeyFile] = []byte(strings.Repeat("YWFh", 10) + "YWE=\n") // a key of 32 bytes, in base64
 	}
 	files[inv.Admission.ConfigFile] = []byte("apiVersion: apiserver.config.k8s.io/v1\nkind: AdmissionConfiguration\n")
 	p, diags := plan.Compile(inv, plan.ProposeLock(inv, *lock, digests), nil, noAuthorities{}, files)
@@ -407,7 +409,7 @@ func compareValues(t *testing.T, what, value, harmless string, got, base map[str
 	back := func(s string) string { return strings.ReplaceAll(s, value, harmless) }
 	for place, v := range got {
 		want, ok := base[back(place)]
-		if strings.HasSuffix(place, ` "auth"`) { // NAME:PASSWORD
+		if strings.HasSuffix(place, ` "auth"`) { // a registry credential: NAME:PASSWORD in base64
 			v, want = decoded(t, v), decoded(t, want)
 		}
 		switch {

@@ -60,9 +60,9 @@ func TestEveryInventoryKindHasATableRow(t *testing.T) {
 }
 
 // Each resource type has a descriptor, which states whether its steps run on a host, on the cluster
-// or on the local machine. Every step must match its descriptor. A network daemon must also be
-// recognized as carrying pod traffic, both when its network is added and when the network is
-// removed.
+// or on the local machine. Every step must match its descriptor. The test also checks that each
+// network daemon is marked as carrying pod traffic. kinstall needs that mark to add or remove a pod
+// network safely.
 func TestStepsMatchKindDescriptors(t *testing.T) {
 	for name, inv := range variants(t) {
 		t.Run(name, func(t *testing.T) {

@@ -171,7 +171,7 @@ func TestAllocatedSubnetsAreStable(t *testing.T) {
 			}
 		}
 		inv := nodes(pods.String(), 23+random.IntN(3))
-		for _, h := range present { // in any order
+		for _, h := range present { // map iteration puts the hosts in a random order
 			inv.Hosts = append(inv.Hosts, h)
 		}
 		subnets, err := AllocateSubnets(inv, lock)

@@ -86,7 +86,8 @@ func TestExposedMetricsKeepHealthChecks(t *testing.T) {
 	}
 }
 
-// The same applies to a wildcard bind-address: nodes that are not updated yet listen only on loopback.
+// A wildcard bind-address must not change any health check. During the rolling update, the checks
+// also run against nodes that are not updated yet and listen only on loopback.
 func TestWildcardBindAddressKeepsHealthChecks(t *testing.T) {
 	want := rolloutsByStep(compile(t, load(t, "lab")))
 	for _, address := range []string{"0.0.0.0", "::"} {

@@ -28,7 +28,7 @@ func TestNetworksGolden(t *testing.T) {
 	}
 }
 
-// difference describes how two plans differ, on two hosts and in the cluster.
+// The function `difference` describes how two plans differ, on two hosts and in the cluster.
 func difference(old, next *Plan) []byte {
 	var b bytes.Buffer
 	for _, host := range []string{"shaolin", "huashan", Cluster} {
@@ -68,8 +68,8 @@ func difference(old, next *Plan) []byte {
 	return b.Bytes()
 }
 
-// The helper function named only returns the steps of a host for which keep is true, by step ID. If
-// keep is nil, it returns all steps of the host.
+// The function `only` returns the steps of a host that pass the filter `keep`, by step ID. If the
+// filter is nil, it returns all steps of the host.
 func only(p *Plan, host string, keep func(Step) bool) map[StepID]Step {
 	steps := map[StepID]Step{}
 	for _, s := range p.Steps {

@@ -12,7 +12,7 @@ import (
 )
 
 // Every daemon must have a low OOM score from its first start, so that the kernel kills other
-// processes first. A new unit fails this test until it gets a score or is added to the map exempt.
+// processes first. A new unit fails this test until it gets a score or is listed in `exempt`.
 func TestDaemonsHaveOOMScores(t *testing.T) {
 	exempt := map[string]string{
 		layout.KubeletUnit: "sets its own", layout.KubeProxyUnit: "sets its own",
@@ -20,7 +20,7 @@ func TestDaemonsHaveOOMScores(t *testing.T) {
 	}
 	for _, name := range []string{"lab", "local", "haproxy", "virtual-address", "cri-dockerd", "docker-release", "docker-bird", "docker-flannel"} {
 		p := compile(t, load(t, name))
-		scored := map[StepID]StepID{} // unit → the file with its score
+		scored := map[StepID]StepID{} // maps each unit's step to the step that writes its OOM score
 		for _, s := range p.Steps {
 			if f, ok := s.Resource.(resource.File); ok && strings.Contains(f.Content, "\nOOMScoreAdjust=-") {
 				unit := strings.TrimSuffix(f.Path, ".d/"+OOMDropIn)

@@ -7,7 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// forgetting is a pki directory whose etcd CA is in the last stage of a rotation.
+// The type `forgetting` simulates a pki directory whose etcd CA is in the last stage of a rotation.
 type forgetting struct{ testCA }
 
 func (forgetting) Stage(name string) resource.Stage {

@@ -20,8 +20,8 @@ type casWithKeys struct {
 
 func (a casWithKeys) EncryptionKeys() map[string]resource.EncryptionKeyFile { return a.keys }
 
-// encrypting compiles the lab inventory with the named encryption key, or without encryption if the
-// name is "".
+// The function `encrypting` compiles the lab inventory with the named encryption key, or without
+// encryption if the name is "".
 func encrypting(t *testing.T, a casWithKeys, key string) *Plan {
 	t.Helper()
 	inv := load(t, "lab")
@@ -35,9 +35,9 @@ func encrypting(t *testing.T, a casWithKeys, key string) *Plan {
 	return p
 }
 
-// encryptedBy returns the observed state of a cluster that was installed with the plan in the
-// parameter old. It extends the result of the function becomes with the API servers' manifests and
-// with the facts about etcd's encrypted data.
+// encryptedBy returns the observed state of a cluster that was installed with the plan `old`. In
+// addition to the facts from becomes(), the state has the contents of the static pod manifests. The
+// parameter `stored` describes how the Secrets in etcd are encrypted.
 func encryptedBy(t *testing.T, a casWithKeys, old, next *Plan, stored fact.Stored) Observed {
 	t.Helper()
 	observed := becomes(t, a.testCA, old, next)

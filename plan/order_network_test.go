@@ -16,10 +16,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// follows returns the observed state of hosts that were installed with the plan in the parameter
-// old. Only their state files are realistic. All other facts are those of a fresh machine. Diffing
-// the plan next against this state therefore finds the resources to delete, but treats every step
-// as a change.
+// The function `follows` returns the observed state of hosts that were installed with the plan
+// `old`. Only their state files are realistic. Nearly all other facts are those of a fresh machine.
+// Diffing the plan `next` against this state therefore finds the resources to delete, but treats
+// every step as a change.
 func follows(old, next *Plan) Observed {
 	observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
 	for _, h := range next.Inventory.Hosts {
@@ -251,9 +251,9 @@ func TestFlannelRestartWithUnreachableHost(t *testing.T) {
 	}
 }
 
-// A plan that is limited to some hosts keeps cluster-wide resources, because the other hosts may
-// need them. The plan also keeps the resources that flannel's DaemonSet would recreate. If flannel
-// runs as a systemd unit, its resources are removed together with the unit.
+// A plan with -limit does not delete cluster-wide resources, because the other hosts may need them.
+// If flannel runs as a DaemonSet, its network interface also stays, because flannel would recreate
+// it. If flannel runs as a systemd unit, the interface is deleted together with the unit.
 func TestLimitKeepsClusterWideResources(t *testing.T) {
 	for store, links := range map[string]int{inventory.StoreKubernetes: 0, inventory.StoreEtcd: 2} {
 		flannel := networks()["flannel-etcd"]

@@ -9,8 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// precedence returns a function that reports whether one step of a delta waits for another. A cycle
-// fails the test.
+// The function `precedence` returns a function that reports whether one step of a delta waits for
+// another. A cycle fails the test.
 func precedence(t *testing.T, d *Delta) func(later, earlier StepID) bool {
 	t.Helper()
 	nodes, edges := d.Graph(), order.Dependencies{}

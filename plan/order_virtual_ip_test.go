@@ -110,8 +110,8 @@ func TestVirtualIPIsRemovedAfterClientsSwitch(t *testing.T) {
 }
 
 // When a host stops being a load balancer or is removed, its keepalived stops only after keepalived
-// has started on the new hosts. The other hosts must accept its VRRP advertisements until it has
-// stopped.
+// has started on the new hosts. The remaining load balancer hosts are reconfigured last. Until
+// then, they must accept VRRP advertisements from the old host.
 func TestKeepalivedRemovalOrder(t *testing.T) {
 	withHosts := func(names ...string) *inventory.Inventory {
 		inv := load(t, "virtual-address")
@@ -141,7 +141,8 @@ func TestKeepalivedRemovalOrder(t *testing.T) {
 			orderly = append(orderly, *item.Step)
 		}
 		component.TopologicalSort(orderly) // panics on a cycle
-		// If keepalived was killed, the virtual IP is still assigned to its host.
+		// There must also be no cycle if the new host already has the virtual IP. That can happen
+		// if its keepalived was killed and left the address assigned.
 		o := observed.Hosts["master-1"]
 		o.Facts.Host.Addresses = append(o.Facts.Host.Addresses, vip)
 		observed.Hosts["master-1"] = o

@@ -14,15 +14,17 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// keepsPhases fails the test if a change or health check waits for a step of a later phase. It runs
-// on every delta of the simulations and of the golden files. The comment of order.Phase lists the
-// exceptions.
+// keepsPhases fails the test if a change or health check waits for a step of a later phase of the
+// apply. The simulation tests and the golden file tests call it on their deltas. The doc comment of
+// order.Phase lists the allowed exceptions.
 func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 	tb.Helper()
 	g := d.ordering()
 	step := func(i int) *Step { return nodes[i].Items[len(nodes[i].Items)-1].Step }
 	phase := func(i int) int { return slices.Index(g.Phases(), g.PhaseOf(step(i))) }
-	latest := make([]int, len(nodes)) // for each node, the index of the dependency that has the latest phase, or -1; indirect dependencies through unchanged steps count too
+	// latest[i] is the index of the dependency of graph node i that has the latest phase, or -1 if
+	// there is none. A dependency without a change is replaced by its own dependencies.
+	latest := make([]int, len(nodes))
 	looked := make([]bool, len(nodes))
 	var look func(i int) int
 	look = func(i int) int {
@@ -132,8 +134,8 @@ func TestPhasesAreDocumented(t *testing.T) {
 	documented(t, "../docs/guides/changing.md", "plan/internal/order/phases.go", table)
 }
 
-// documented compares a table in a documentation page with the table generated from a source file.
-// With -update it rewrites the page's table.
+// The function `documented` compares a table in a documentation page with the table generated from
+// a source file. With -update it rewrites the page's table.
 func documented(t *testing.T, page, source, table string) {
 	t.Helper()
 	begin, end := "<!-- table of "+source+" -->\n", "<!-- end of table -->\n"

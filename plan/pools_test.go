@@ -130,9 +130,9 @@ func TestFeatureGatesOfPools(t *testing.T) {
 	}
 }
 
-// If the registry settings of a pool or host refer to local files, only that pool's hosts or that
-// host get the files. Likewise, a host gets the kernel parameters for a kubelet setting only if its
-// own kubelet has that setting.
+// Registry settings in a pool or host block can refer to local files. Only the hosts that the block
+// applies to get those files. Likewise, some kubelet settings need kernel parameters, and only the
+// hosts with such a setting get them.
 func TestPoolFilesAndSysctlsReachOnlyPoolHosts(t *testing.T) {
 	inv := poolsWith(t, "mirrors = [\"https://mirror.rack7.example.com\"]", "username = \"u\"\n password_file = \"password\"\n ca_file = \"ca.pem\"",
 		"systemReserved = { memory = \"1Gi\" }", "protectKernelDefaults = false")

@@ -153,7 +153,7 @@ func TestCAExpiryHintSupportsEncryptedKey(t *testing.T) {
 	}
 }
 
-// The type named succeeded simulates a pki directory in the middle of a CA rotation.
+// The type `succeeded` simulates a pki directory in the middle of a CA rotation.
 type succeeded struct{ noAuthorities }
 
 func (succeeded) SHA256(_ string, part resource.Part) string { return string(part) }
@@ -183,8 +183,7 @@ func TestSigningCertificateDuringCARotation(t *testing.T) {
 	}
 }
 
-// The type named followed simulates a pki directory with a new CA, while the old CA is still
-// trusted.
+// The type `followed` simulates a pki directory that has a new CA and still trusts the old CA.
 type followed struct {
 	testCA
 	before testCA

@@ -56,7 +56,7 @@ func TestConditionsOfHosts(t *testing.T) {
 		}, want: []string{
 			"/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf overrides ExecStart of kinstall's kubelet.service: disable the drop-in:\n" +
 				"mkdir -p /etc/systemd/system/kubelet.service.d && ln -s /dev/null /etc/systemd/system/kubelet.service.d/10-kubeadm.conf && systemctl daemon-reload"}},
-		{condition: "drop-ins", lines: []string{ // the drop-in is masked
+		{condition: "drop-ins", lines: []string{ // no problem: a file of the same name in /etc masks the drop-in
 			"/etc/systemd/system/kubelet.service.d/10-kubeadm.conf", "/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf",
 			"/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf:ExecStart=",
 		}},
@@ -212,8 +212,9 @@ func TestPreflightForwardingChains(t *testing.T) {
 	}
 }
 
-// If the hosts' etcd data has different cluster IDs, the ID that most hosts have is the current
-// cluster. Data with another ID is left over from an earlier cluster.
+// If the hosts' etcd data has different cluster IDs, the ID that most hosts have identifies the
+// current cluster. If the etcd that responds has another ID, it is reported as a leftover of an
+// earlier cluster, unless it was restored from a backup.
 func TestPreflightLeftoverEtcdData(t *testing.T) {
 	memberHosts := func(clusters ...uint64) []membership.Host {
 		var memberHosts []membership.Host
@@ -230,7 +231,7 @@ func TestPreflightLeftoverEtcdData(t *testing.T) {
 		want        []string
 	}{
 		{"one cluster", memberHosts(7, 7, 7), 7, 1, nil},
-		{"one host of another", memberHosts(7, 7, 8), 7, 1, nil}, // membership.Plan reports this
+		{"one host of another", memberHosts(7, 7, 8), 7, 1, nil}, // this case is reported by membership.Plan instead
 		{"the earlier one answers", memberHosts(8, 7, 7), 8, 1, []string{"shaolin: its etcd still runs with the data of an earlier cluster; wudang and emei have formed a new cluster"}},
 		{"it was restored, and lost machines come back", memberHosts(8, 7, 7), 8, RevisionBump + 5000, nil},
 		{"members that are new", memberHosts(8, 0, 0), 8, 1, nil},
@@ -276,13 +277,13 @@ func TestPreflightClockSkew(t *testing.T) {
 	}
 }
 
-// A full etcd database is reported with a hint. A plan that follows the hint is not blocked.
+// A full etcd database is reported as a problem, unless the plan raises the quota.
 func TestPreflightEtcdQuota(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		full   bool
-		quota  string // the observed content of etcd's configuration file; "" if it matches the plan
-		config string // observed content, "" if it matches the plan
+		quota  string // the value of quota-backend-bytes in the inventory
+		config string // the observed content of etcd's configuration file; "" if it matches the plan
 		want   bool
 	}{
 		{name: "healthy"},

@@ -21,7 +21,8 @@ func TestPreflightHostIdentities(t *testing.T) {
 		machines map[string]machine // the machines of shaolin, wudang, emei and huashan
 		pinned   map[string]string
 		limit    []string
-		// elsewhere lists the hosts that were queried although the plan excludes them.
+		// The field `elsewhere` lists the hosts that were queried although -limit excludes them
+		// from the plan.
 		elsewhere []string
 		want      []string
 	}{
@@ -71,7 +72,7 @@ func TestPreflightHostIdentities(t *testing.T) {
 			var got []string
 			for _, problem := range p.Diff(observed).Problems {
 				if strings.HasPrefix(problem.Summary, "does not have the address") {
-					continue // not the subject of this test
+					continue // ignore this side effect of the fake addresses above
 				}
 				if problem.Hint == "" {
 					t.Errorf("%s: no way out", problem.Summary)

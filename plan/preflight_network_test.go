@@ -17,7 +17,8 @@ var (
 	routes = inventory.Network{Kind: inventory.NetworkRoutes}
 )
 
-// Each problem states what was found and how to fix it.
+// Preflight checks find conflicts between the cluster and a host's ports, MTU, interfaces, routes
+// and sysctls. Each reported problem has a summary and a hint for fixing it.
 func TestPreflightHostNetworking(t *testing.T) {
 	ours := fact.State{Resources: map[string]*fact.Record{"link:flannel.1": {}, "unit:kubelet.service": {}}}
 	via := func(destination, gateway, device string) []fact.HostRoute {
@@ -35,7 +36,7 @@ func TestPreflightHostNetworking(t *testing.T) {
 		network inventory.Network
 		host    fact.Host // facts of huashan (10.88.0.14), whose planned pod subnet is 10.244.1.0/24
 		paths   map[string]fact.Path
-		want    []string // summary, hint
+		want    []string // the expected problem's summary, followed by its hint
 	}{
 		{name: "nothing", network: vxlan},
 

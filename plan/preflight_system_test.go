@@ -12,7 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// A plan reports distributions that are unknown, too old or untested.
+// A plan reports Linux distributions that are unknown, too old or untested.
 func TestPreflightDistributions(t *testing.T) {
 	const glibc = "its C library is glibc 2.31, and containerd 2.4.2 needs 2.34 or newer"
 	for _, tt := range []struct {

@@ -69,7 +69,7 @@ func TestPreflightOpenVSwitch(t *testing.T) {
 		network inventory.Network
 		modules map[string]fact.Value
 		tun     bool
-		tunnel  string // tunnel_address
+		tunnel  string // the host's tunnel_address in the inventory
 		eth1    []string
 		without bool // the host has no eth1
 		br0     bool
@@ -129,7 +129,7 @@ func TestPreflightDualStack(t *testing.T) {
 	for _, tt := range []struct {
 		name      string
 		network   inventory.Network
-		addresses []string // the addresses of huashan (fd00:27::14), each with its interface
+		addresses []string // the addresses of huashan (fd00:27::14), each as "ADDRESS" or "ADDRESS INTERFACE"
 		networks  []string
 		want      []string
 	}{

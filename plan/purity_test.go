@@ -60,7 +60,8 @@ func TestPlanIsPure(t *testing.T) {
 	}
 }
 
-// The packages below plan/internal import only the packages that precede them in this list.
+// Each package in the list `layers` may import the packages before it in the list, but not those
+// after it.
 func TestImportsGoOneWay(t *testing.T) {
 	layers := []string{"layout", "model", "component", "preflight", "order"}
 	for i, layer := range layers {

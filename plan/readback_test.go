@@ -157,11 +157,11 @@ func shellWords(script string) []string {
 	return words
 }
 
-// undoubled undoes an escape that doubles a character, such as %% in a systemd unit. The parameter
-// sign is that character.
+// The function `undoubled` undoes an escape that doubles a character, such as %% in a systemd unit.
+// The parameter `sign` is that character.
 //
-// A single, unescaped sign becomes "(replaced)" if the real parser would expand it. That is the
-// case if the next character is listed in the last parameter, or if that parameter is "".
+// The real parser may expand the character if it is not doubled. The result then has "(replaced)"
+// in its place. This happens if the next character is listed in `before`, or if `before` is "".
 func undoubled(s string, sign byte, before string) string {
 	var b strings.Builder
 	for i := 0; i < len(s); i++ {
@@ -231,8 +231,8 @@ func wordsInto(all map[string]string, at, text string) {
 	}
 }
 
-// strict checks that the content is exactly one YAML document of type T, without unknown or
-// repeated keys.
+// The function `strict` checks that the content is exactly one YAML document of type T, without
+// unknown or repeated keys.
 func strict[T any](content []byte) error {
 	var into T
 	if err := oneDocument(content); err != nil {
@@ -303,7 +303,7 @@ func parse(path string, content []byte) error {
 		decoder.DisallowUnknownFields()
 		return decoder.Decode(&config)
 	case strings.HasPrefix(path, layout.ComponentFilesDirectory+"/"):
-		return nil // supplied by the user
+		return nil // the user supplies this file, so there is no format to check
 	case strings.HasPrefix(path, layout.APIServerDirectory+"/"):
 		return parsePolicy(path, content)
 	case path == "/var/lib/kube-proxy/config.yaml":
@@ -333,7 +333,7 @@ func parse(path string, content []byte) error {
 	case strings.HasSuffix(path, "/"+EtcdGuardDropIn):
 		return lines(content, `^(\[Service\]|ExecStart(Pre|Post)=-?\+/[a-z/ -]+ "[a-z/.-]+")$`)
 	case strings.HasSuffix(path, "/ca.crt"):
-		return nil // supplied by the user
+		return nil // the user supplies this file, so there is no format to check
 	case path == layout.DockerConfig, strings.HasSuffix(path, "/config.json"):
 		var into map[string]any
 		return json.Unmarshal(content, &into)
@@ -405,7 +405,7 @@ func firstProblem(all []component.FileProblem) error {
 	return fmt.Errorf("%s", all[0].Text)
 }
 
-// lines checks that every line except comments matches a pattern.
+// The function `lines` checks that every line except comments matches a pattern.
 func lines(content []byte, form string) error {
 	expression := regexp.MustCompile(form)
 	for line := range strings.Lines(string(content)) {
@@ -478,7 +478,7 @@ func parseNginx(content []byte) error {
 }
 
 // parseHAProxy checks that every line is in a known section and starts with a keyword. It rejects
-// quotes, backslashes, variables and comments, which HAProxy would interpret.
+// quotes, backslashes, variables and trailing comments, which HAProxy would interpret.
 func parseHAProxy(content []byte) error {
 	section := regexp.MustCompile(`^(global|defaults kinstall|(frontend|backend) (kinstall-apiserver|listen-[a-z0-9-]+) from kinstall)$`)
 	statement := regexp.MustCompile(`^    [a-z][a-z_-]*( [A-Za-z0-9_./:@+*\[\]-]+)*$`)
@@ -580,7 +580,8 @@ func parsePod(r resource.StaticPod) error {
 	return nil
 }
 
-// parseConfigMap also validates the embedded files that have their own format.
+// parseConfigMap validates a ConfigMap. If the ConfigMap contains a Corefile, that file is
+// validated too.
 func parseConfigMap(manifest []byte) error {
 	var m corev1.ConfigMap
 	if err := yaml.UnmarshalStrict(manifest, &m); err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// Update is the flag -update, for the tests of package plan_test.
+// Update exports the -update flag to the tests of package plan_test.
 var Update = update
 
 // SimulateChange installs one inventory on simulated hosts and returns the plan for another.
@@ -36,7 +36,8 @@ func SimulateChange(t *testing.T, installed, edited string) *Delta {
 		t.Fatalf("installation: %v", run.failed)
 	}
 	delta := after.Diff(w.observe(after))
-	// The simulation stores no files on the workstation, so every plan would create them.
+	// Drop the steps that run on the workstation. The simulation stores no files there, so these
+	// steps would appear in every plan.
 	delta.Items = slices.DeleteFunc(delta.Items, func(item Item) bool { return item.Step.Host == Operator })
 	return delta
 }

@@ -54,7 +54,7 @@ func TestReleases(t *testing.T) {
 func TestReleasesOfTwoArchitectures(t *testing.T) {
 	inv := load(t, "lab")
 	for i, h := range inv.Hosts {
-		if h.Name == "huashan" { // the worker
+		if h.Name == "huashan" { // huashan is the only worker
 			inv.Hosts[i].Architecture = inventory.ArchitectureARM64
 		}
 	}
@@ -128,7 +128,8 @@ func TestPulledImages(t *testing.T) {
 	}
 }
 
-// The inventory can pin every release of every variant by the release's name.
+// The inventory can pin the digest of every downloaded artifact by its name. The test covers the
+// artifacts of all test inventories.
 func TestReleasesCanBePinned(t *testing.T) {
 	names := map[string]bool{}
 	for _, inv := range variants(t) {

@@ -18,15 +18,16 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// without returns a copy of an inventory without the named hosts.
+// The function `without` returns a copy of an inventory without the named hosts.
 func without(inv *inventory.Inventory, names ...string) *inventory.Inventory {
 	rest := *inv
 	rest.Hosts = slices.DeleteFunc(slices.Clone(inv.Hosts), func(h inventory.Host) bool { return slices.Contains(names, h.Name) })
 	return &rest
 }
 
-// departed returns the observed state of a cluster that was installed with the plan in the
-// parameter old. The hosts that the plan next no longer has are observed as hosts to remove.
+// The function `departed` returns the observed state of a cluster that was installed with the plan
+// `old`. Hosts that are missing from the plan `next` are listed in Observed.Leaving, because they
+// are being removed.
 func departed(old, next *Plan) Observed {
 	observed := follows(old, next)
 	observed.Leaving = map[string]Observation{}

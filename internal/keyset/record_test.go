@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// ca returns the Key of a CA that signs with the first of the trusted keys.
+// The function `ca` returns the Key of a CA that signs with the first of the trusted keys. The
+// parameter next names the key that will sign after a rotation, or is "".
 func ca(next string, trusted ...string) Key {
 	return Key{Digest: strings.Join(trusted, "+"), Signer: trusted[0], Trusted: trusted, Next: next}
 }

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// The log lines use the components' own formats and messages.
+// Hint must recognize the cause of a failure in a log line. The test lines use the real log formats
+// and messages of the components.
 func TestHintForLogLine(t *testing.T) {
 	for _, tt := range []struct{ name, text, want string }{
 		{"kubelet, instances", `E1121 15:04:45.123456    1234 kubelet.go:1649] "Failed to start cAdvisor" err="inotify_init: too many open files"`, "fs.inotify.max_user_instances"},

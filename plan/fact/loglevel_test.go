@@ -7,7 +7,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// The test has one informational line and one warning or error in each component's log format.
+// Complaints returns only the warnings and errors of a log, or the whole log if it has none. Each
+// case has one informational line and one warning or error.
 func TestWarningsAndErrorsInLogs(t *testing.T) {
 	for _, test := range []struct{ name, well, complaint string }{
 		{"klog", `I1220 02:01:07.412345    1234 server.go:487] "Kubelet version" kubeletVersion="v1.36.3"`,

@@ -72,7 +72,7 @@ func markdown() string {
 	return b.String()
 }
 
-// expected describes the required value, or returns "" if any value is accepted.
+// The function `expected` describes the required value, or returns "" if any value is accepted.
 func expected(test any) string {
 	is := hardening.Is{}
 	switch t := test.(type) {

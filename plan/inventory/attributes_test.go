@@ -33,7 +33,7 @@ func TestTextAttributes(t *testing.T) {
 			}
 			shapes := []string{}
 			switch want := a.kind.want; {
-			case want == cty.NilType: // attributes of variables and host groups
+			case want == cty.NilType: // skip attributes without a fixed type, such as those of variable blocks
 			case want == cty.String:
 				shapes = []string{"text"}
 			case want.IsListType() && want.ElementType() == cty.String:

@@ -2,8 +2,9 @@ package inventory
 
 import "testing"
 
-// An inventory without Kubernetes may still have authentication and authorization blocks. It must
-// load, although it has no Kubernetes version for compiling a webhook's CEL expressions.
+// An inventory without Kubernetes may still have authentication and authorization blocks. Compiling
+// a webhook's CEL expressions normally needs the Kubernetes version. The inventory must load
+// without one.
 func TestAccessWithoutKubernetes(t *testing.T) {
 	inv := mustLoad(t, `cluster "c" {}
 

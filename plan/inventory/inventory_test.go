@@ -23,7 +23,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite golden files and docs/inventory*.md")
 
-// virtual is an in-memory file system. Its paths are the same on every machine.
+// The type `virtual` is an in-memory file system. Its paths are the same on every machine.
 type virtual map[string]string
 
 func (v virtual) read(path string) ([]byte, error) {
@@ -89,7 +89,8 @@ func comparers() cmp.Options {
 		cmp.Comparer(func(a, b netip.Addr) bool { return a == b }),
 		cmp.Comparer(func(a, b netip.Prefix) bool { return a == b }),
 		cmpopts.EquateEmpty(),
-		cmpopts.IgnoreFields(Signer{}, "Place"), cmpopts.IgnoreFields(UserStep{}, "Place"), cmpopts.IgnoreFields(Addon{}, "Block"), cmpopts.IgnoreFields(Encryption{}, "Place"), cmpopts.IgnoreFields(AtRest{}, "KeyPlace"), cmpopts.IgnoreFields(Inventory{}, "Places"), cmpopts.IgnoreTypes(Defaulted{}), // line numbers differ in the canonical form
+		// Ignore source positions, because line numbers differ in the canonical form.
+		cmpopts.IgnoreFields(Signer{}, "Place"), cmpopts.IgnoreFields(UserStep{}, "Place"), cmpopts.IgnoreFields(Addon{}, "Block"), cmpopts.IgnoreFields(Encryption{}, "Place"), cmpopts.IgnoreFields(AtRest{}, "KeyPlace"), cmpopts.IgnoreFields(Inventory{}, "Places"), cmpopts.IgnoreTypes(Defaulted{}),
 	}
 }
 
@@ -195,8 +196,9 @@ func TestValidInventories(t *testing.T) {
 	}
 }
 
-// caseOptions reads a case's optional files: vars (NAME=VALUE lines, as from
-// -var), env (KEY=VALUE lines) and files of variables.
+// caseOptions builds the load options from the optional files in a test case's directory. The file
+// "vars" has NAME=VALUE lines, as for -var. The file "env" has environment variables. The files
+// "more.hclvars" and "more.json" are variables files.
 func caseOptions(t *testing.T, dir string, files map[string]*hcl.File) Options {
 	t.Helper()
 	opts := Options{Files: files}
@@ -259,7 +261,7 @@ func TestInvalidInventories(t *testing.T) {
 	}
 	// These classes need input that can't be stored in a testdata folder. Other tests cover them.
 	elsewhere := map[*problemClass]bool{fileUnreadable: true, fileTooLarge: true, nestedTooDeep: true, tooMuch: true}
-	elsewhere[singlePoint] = true // it needs Options.Availability
+	elsewhere[singlePoint] = true // this class is reported only with Options.Availability
 	for _, e := range problemClasses {
 		if !seen[e.summary] && !elsewhere[e] {
 			t.Errorf("no case for %q", e.summary)
@@ -280,8 +282,8 @@ func TestProblemClassesAreComplete(t *testing.T) {
 	}
 }
 
-// TestSchema checks that every attribute is documented, that its example works, and that its
-// default decodes.
+// TestSchema checks that every block is documented, and that every attribute has documentation, an
+// example and a type. No attribute may be defined twice.
 func TestSchema(t *testing.T) {
 	var walk func(where string, b *block)
 	walk = func(where string, b *block) {
@@ -314,7 +316,8 @@ func TestSchema(t *testing.T) {
 	}
 }
 
-// TestSchemaExamples loads the examples of attributes, and those of blocks.
+// TestSchemaExamples checks that the documentation examples of blocks and attributes load without
+// errors or warnings.
 func TestSchemaExamples(t *testing.T) {
 	base := func(extra string) string {
 		return fmt.Sprintf("cluster \"c\" {\n version = \"1.36.3\"\n}\nhost \"shaolin\" {\n address = \"10.1.0.1\"\n roles = [\"etcd\", \"master\"]\n}\n%s\n", extra)
@@ -581,7 +584,7 @@ func TestDataDirectory(t *testing.T) {
 	}
 }
 
-// Count also counts the diagnostics that were omitted from a truncated list.
+// The function Count includes the diagnostics that were omitted from a truncated list.
 func TestDiagnosticCount(t *testing.T) {
 	var text strings.Builder
 	text.WriteString("cluster \"c\" {\n version = \"1.36.3\"\n}\n")
@@ -651,7 +654,8 @@ host "w" {
 	}
 }
 
-// FormatLock formats as hclwrite does, and preserves special characters.
+// The output of FormatLock is already formatted the way hclwrite would format it. Special
+// characters in keys survive a round trip.
 func TestFormatLockIsCanonical(t *testing.T) {
 	lock := Lock{
 		Subnets:   map[string]netip.Prefix{"a": netip.MustParsePrefix("10.0.0.0/24"), "longer.example.com": netip.MustParsePrefix("10.0.1.0/24")},

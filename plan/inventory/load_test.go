@@ -73,8 +73,8 @@ host "w" {
 `)
 }
 
-// ReadFile can read a pipe, such as the shell creates for <(command). It stops at the size limit
-// when it reads an endless device.
+// ReadFile can read a pipe, like the one that a shell creates for <(command). When it reads an
+// endless device, it stops at the size limit.
 func TestReadFile(t *testing.T) {
 	if content, err := ReadFile("/dev/zero"); err != nil || len(content) != maxSource+1 {
 		t.Errorf("of a device %d bytes were read (%v)", len(content), err)

@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/hcl/v2"
 )
 
-// referencePages lists the reference pages and the blocks that each describes. The last page also
-// has the index, with an anchor for each block.
+// referencePages lists the reference pages and the blocks that each page describes. The last page
+// also has the index, with an anchor for each block.
 var referencePages = []struct {
 	file, title string
 	blocks      []string
@@ -154,7 +154,8 @@ func narrowedNames(b *block) string {
 	return names
 }
 
-// onlyFor names the block labels that the attribute is limited to.
+// onlyFor returns a sentence that lists the block labels for which an attribute is valid. It
+// returns "" if the attribute is valid for all labels.
 func onlyFor(b *block, a attr) string {
 	var labels []string
 	for _, label := range a.labels {

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// TestReleasesAreComplete says what is missing after `make minor` has generated new lists.
+// `make minor` generates the flag lists for a new Kubernetes minor version. TestReleasesAreComplete
+// reports what must still be added by hand to support that version.
 func TestReleasesAreComplete(t *testing.T) {
 	lists, _ := fs.Glob(flagLists, "flags/kubelet-*.txt")
 	for _, list := range lists {

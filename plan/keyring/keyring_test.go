@@ -21,7 +21,8 @@ func storageKey(name string) resource.StorageKey {
 	return resource.StorageKey{Provider: "secretbox", Name: name, Fingerprint: "of " + name}
 }
 
-// ringOf parses a list of keys for secrets, such as "new,old". "-" means no keys.
+// ringOf parses a comma-separated list of the keys that encrypt Secrets, such as "new,old". The key
+// name "clear" stands for no encryption. "-" gives an empty Keyring, and "" gives nil.
 func ringOf(text string) resource.Keyring {
 	if text == "" {
 		return nil
@@ -47,8 +48,8 @@ func ringText(ring resource.Keyring) string {
 	return strings.Join(words, ",")
 }
 
-// holderOf parses a Holder such as "a new,old". A Holder without keys has no encryption
-// configuration file. The prefixes are:
+// holderOf parses a host name and its keys, such as "a new,old". A host without keys has no
+// encryption configuration file. The host name can have these prefixes:
 //   - "+": the API server runs with the file
 //   - "?": the API server may not have loaded the file
 //   - "*": the host has no API server
@@ -159,8 +160,8 @@ func (w *keyWorld) stored(name string) (fact.Stored, bool) {
 	return fact.Stored{Count: int64(len(prefixes)), First: slices.Min(prefixes), Last: slices.Max(prefixes)}, true
 }
 
-// live simulates background activity: API servers write objects and reload their files. It then
-// checks that every server can read every object.
+// The method `live` simulates background activity: API servers write objects and reload their
+// files. It then checks that every server can read every object.
 func (w *keyWorld) live(rt *rapid.T) {
 	s := rapid.SampledFrom(w.servers).Draw(rt, "server")
 	switch rapid.IntRange(0, 3).Draw(rt, "event") {
@@ -187,9 +188,9 @@ func (w *keyWorld) reload(s *keyServer) {
 	}
 }
 
-// apply executes a plan in the order that the ordering rules give to key changes. The last
-// parameter is the number of the step at which the apply is killed. The result reports whether the
-// apply finished.
+// The method `apply` plans a key change and executes its stages in the same order as a real apply.
+// The parameter `dies` is the number of the step at which the apply is killed, or 0 for never. The
+// result reports whether the apply finished.
 func (w *keyWorld) apply(rt *rapid.T, dies int) bool {
 	on := len(w.wanted) > 0
 	var holders []Holder
@@ -208,7 +209,9 @@ func (w *keyWorld) apply(rt *rapid.T, dies int) bool {
 		return step != dies
 	}
 	crossed := false
-	cross := func() bool { // restarts the API servers with or without the file
+	// The function `cross` turns encryption on or off. It restarts the API servers with or without
+	// the encryption configuration file.
+	cross := func() bool {
 		crossed = true
 		for _, s := range w.servers {
 			if s.Runs != on {
@@ -270,7 +273,7 @@ func (w *keyWorld) apply(rt *rapid.T, dies int) bool {
 // server must always be able to read all data in etcd. After a complete apply, all data must use
 // the desired keys.
 func TestKeyChangesKeepDataReadable(t *testing.T) {
-	if seed := flag.Lookup("rapid.seed"); seed.Value.String() == seed.DefValue { // make test-changes sets another seed
+	if seed := flag.Lookup("rapid.seed"); seed.Value.String() == seed.DefValue { // use a fixed seed, unless the caller (such as `make test-changes`) set one
 		if err := seed.Value.Set("1"); err != nil {
 			t.Fatal(err)
 		}

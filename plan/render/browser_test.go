@@ -79,7 +79,7 @@ type tab struct {
 	url string
 
 	mu       sync.Mutex
-	troubles []string // logged errors and network requests
+	troubles []string // console output, errors and network requests; any entry fails the test
 }
 
 // open shows a document in a new tab, and waits until the page is complete.
@@ -186,7 +186,7 @@ func (b *tab) text(selector string) string {
 	return js[string](b, fmt.Sprintf(`document.querySelector(%s)?.innerText ?? ""`, quoted(selector)))
 }
 
-// wants waits for an expression to be true.
+// The method `wants` waits for an expression to be true.
 func (b *tab) wants(what, expression string) {
 	b.t.Helper()
 	var ok bool
@@ -213,7 +213,7 @@ func (b *tab) dark(dark bool) {
 	call(b, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}})
 }
 
-// picture saves a screenshot in the directory $KINSTALL_PAGES, if that is set.
+// The method `picture` saves a screenshot in the directory $KINSTALL_PAGES, if that is set.
 func (b *tab) picture(name string) {
 	b.t.Helper()
 	dir := os.Getenv("KINSTALL_PAGES")
@@ -240,7 +240,7 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// Problems and risks appear first.
+// Problems and risks appear at the top of the page, before the changes.
 func firstSight(t *testing.T, browser context.Context) {
 	b := open(t, browser, kept(t, problems(t)))
 	b.picture("problems")
@@ -294,7 +294,7 @@ func filters(t *testing.T, browser context.Context) {
 	b.wants("everything is open", `document.querySelector("li.change .diff")?.checkVisibility()`)
 }
 
-// A diff can be shown unified or side by side, with its signs.
+// A diff can be shown unified or side by side. Both views mark changed lines with + and -.
 func diffs(t *testing.T, browser context.Context) {
 	b := open(t, browser, kept(t, driftAndIntent(t)))
 	b.wants("what is changed is open", `document.querySelector(".diff.unified")?.innerText.includes("a = 1")`)
@@ -424,7 +424,8 @@ func phone(t *testing.T, browser context.Context) {
 	}
 }
 
-// contrast finds text with a contrast ratio below 4.5:1 (WCAG 2, AA).
+// The constant `contrast` is a JavaScript expression. It lists the elements whose text has a
+// contrast ratio below 4.5:1 (WCAG 2, AA).
 const contrast = `(() => {
 	const rgb = (c) => c.match(/[\d.]+/g).map(Number);
 	const light = (c) => { const [r, g, b] = rgb(c).map(v => (v /= 255) <= 0.04045 ? v / 12.92 : ((v + 0.055) / 1.055) ** 2.4); return 0.2126 * r + 0.7152 * g + 0.0722 * b; };
@@ -507,7 +508,9 @@ func nothingToDo(t *testing.T, browser context.Context) {
 		t.Errorf("verdict %q", got)
 	}
 	b.wants("no empty parts", `document.querySelectorAll("section:not([hidden])").length === 1`)
-	old := kept(t, rollOut(t)) // a document from before the graph and the diagram existed
+	// Simulate a saved plan from an earlier kinstall version, which has no dependency edges and no
+	// network details.
+	old := kept(t, rollOut(t))
 	for i := range old.Changes {
 		old.Changes[i].After = nil
 	}

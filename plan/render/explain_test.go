@@ -9,7 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/render"
 )
 
-// Each case explains one step of a plan. The plans are the same as in the golden file tests.
+// Each case checks the output of render.Explain for one step. The plans come from the list `cases`,
+// which the other golden file tests also use.
 func TestExplain(t *testing.T) {
 	for _, c := range []struct {
 		name, of string

@@ -75,7 +75,7 @@ func TestNewFilesAreOneLine(t *testing.T) {
 	}
 }
 
-// Drift is listed for every host, even if it is identical.
+// Drift is listed separately for every host, even if several hosts have the same drift.
 func TestDriftIsNeverFolded(t *testing.T) {
 	s := newScene()
 	for _, host := range []string{"shaolin", "wudang", "emei"} {

@@ -23,7 +23,7 @@ func page(t *testing.T, doc render.Document) string {
 	return rendered(t, func(w io.Writer) error { return render.HTML(w, doc, render.Options{}) })
 }
 
-// The page of every plan is deterministic, contains no secret, and references no external resource.
+// Every plan's HTML page is deterministic, contains no secret, and references no external resource.
 func TestHTML(t *testing.T) {
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
@@ -110,7 +110,8 @@ func hostileDocument(t *testing.T) render.Document {
 	return doc
 }
 
-// many returns a document in which every file changes on every host, slightly differently on each.
+// The function `many` returns a document in which every file changes on every host, slightly
+// differently on each.
 func many(t *testing.T, hosts, files int) render.Document {
 	t.Helper()
 	doc := kept(t, rollOut(t))
@@ -175,7 +176,7 @@ func example(t *testing.T, name string) render.Document {
 	return kept(t, p.Diff(observed))
 }
 
-// absent returns a fresh machine's answer to a query.
+// The function `absent` returns a fresh machine's answer to a query.
 func absent(k fact.Kind) any {
 	answer, ok := map[fact.Kind]any{
 		fact.KindFile: fact.File{}, fact.KindUnit: fact.Unit{LoadState: "not-found", ActiveState: "inactive"}, fact.KindStaticPod: fact.Pod{}, fact.KindPackage: fact.Package{},
@@ -189,7 +190,7 @@ func absent(k fact.Kind) any {
 	return answer
 }
 
-// noAuthorities is a pki directory before the first apply.
+// noAuthorities simulates a pki directory before the first apply, when it has no CAs yet.
 type noAuthorities struct{}
 
 func (noAuthorities) Certificate(string) []byte           { return nil }

@@ -35,7 +35,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite golden files")
 
-// now is the current time on the fake hosts.
+// The variable `now` is the current time on the fake hosts.
 var now = time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)
 
 // scene is a test fixture with a plan and the state of its hosts. It builds a Delta as kinstall
@@ -45,7 +45,7 @@ type scene struct {
 	observed plan.Observed
 }
 
-// newScene has four hosts that pass every preflight check.
+// newScene returns a scene with four hosts that pass every preflight check.
 func newScene() *scene {
 	inv := &inventory.Inventory{Cluster: inventory.Cluster{Name: "wuxia", Version: "1.36.3",
 		Endpoint: inventory.Endpoint{Host: "kubernetes.default.svc", Port: 8443}},
@@ -86,7 +86,7 @@ func (s *scene) recorded(host string, id resource.ID, r fact.Record) {
 	s.observed.Hosts[host].Facts.Host.State.Resources[string(id)] = &r
 }
 
-// wrote records that kinstall wrote a file of mode 0644.
+// The method `wrote` records in the host's state file that kinstall wrote a file of mode 0644.
 func (s *scene) wrote(host, path, content string) {
 	s.recorded(host, resource.NewID("file", path), fact.Record{Digest: "0644 root:root", Files: map[string]string{path: resource.SHA256([]byte(content))}})
 }
@@ -267,7 +267,8 @@ func imageDrift(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// labels returns a plan that changes only node labels, so it has no changes on hosts.
+// The function `labels` returns a plan that changes only node labels, so it has no changes on
+// hosts.
 func labels(*testing.T) *plan.Delta {
 	s := newScene()
 	s.observed.Cluster = fact.NewSet(fact.Host{})
@@ -280,8 +281,9 @@ func labels(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// states returns a plan that cordons one node, drains one node and uncordons two nodes. Of the last
-// two, wudang was cordoned by an earlier inventory, and shaolin by an interrupted rolling update.
+// The function `states` returns a plan that cordons one node, drains one node and uncordons two
+// nodes. Of the last two, wudang was cordoned by an earlier inventory, and shaolin by an
+// interrupted rolling update.
 func states(*testing.T) *plan.Delta {
 	s := newScene()
 	s.observed.Cluster = fact.NewSet(fact.Host{})
@@ -301,8 +303,8 @@ func states(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// departure has three workers removed from the inventory: one reachable, one permanently lost and
-// one unreachable.
+// The function `departure` returns a plan that removes three workers: one reachable, one
+// permanently lost and one unreachable.
 func departure(*testing.T) *plan.Delta {
 	s := newScene()
 	s.plan.Inventory.Hosts[0].Roles = []string{inventory.RoleMaster}
@@ -327,8 +329,8 @@ func certificateExpiry(t *testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// sensitive returns a plan that changes secret files. It also has a change that contains a secret
-// by mistake, which the output must still hide.
+// The function `sensitive` returns a plan that changes secret files. It also has a change that
+// contains a secret by mistake, which the output must still hide.
 func sensitive(*testing.T) *plan.Delta {
 	s := newScene()
 	s.want("shaolin", resource.File{Path: "/etc/kinstall/token", Content: secret, Sensitive: true})
@@ -346,7 +348,7 @@ func sensitive(*testing.T) *plan.Delta {
 
 const secret = "correct horse battery staple"
 
-// rollOut updates the etcd members and the kubelets, one of which is down.
+// rollOut returns a plan with a rolling update of four kubelets, one of which is down.
 func rollOut(*testing.T) *plan.Delta {
 	s := newScene()
 	s.plan.Inventory.Rollout.Workers = inventory.Batch{Hosts: 3}
@@ -372,7 +374,8 @@ func rollOut(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// upgrade moves three control-plane nodes and a worker to another minor version.
+// The function `upgrade` returns a plan that upgrades three control-plane nodes and a worker to the
+// next minor version.
 func upgrade(*testing.T) *plan.Delta {
 	s := newScene()
 	process := func(host, unit, pod string) resource.Check {
@@ -453,8 +456,8 @@ func unreachable(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// skipped returns a plan with an unreachable host. Deletions on another host are postponed, because
-// the unreachable host may still need those resources.
+// The function `skipped` returns a plan with an unreachable host. Deletions on another host are
+// postponed, because the unreachable host may still need those resources.
 func skipped(*testing.T) *plan.Delta {
 	s := newScene()
 	s.observed.Hosts["wudang"] = plan.Observation{Err: adviceError{errors.New("wudang: connect to 10.24.138.208:22: no route to host"), "is the machine switched on, and does a firewall let port 22 through?"}}
@@ -488,7 +491,8 @@ func problems(*testing.T) *plan.Delta {
 	return s.delta()
 }
 
-// hostile has untrusted content on a host: escape sequences, control characters and a binary file.
+// The function `hostile` returns a plan for a host with untrusted file contents: escape sequences,
+// control characters and binary data.
 func hostile(*testing.T) *plan.Delta {
 	s := newScene()
 	s.want("shaolin", resource.File{Path: "/etc/motd", Content: "hello\n"})
@@ -508,7 +512,8 @@ func TestHealthIsPrintedOnce(t *testing.T) {
 	}
 }
 
-// health has services whose files are up to date but that are failing.
+// The function `health` returns a plan for a cluster with failing services, although their files
+// are up to date.
 func health(*testing.T) *plan.Delta {
 	s := newScene()
 	record := fact.Record{Inputs: map[string]string{"file:/var/lib/kubelet/config.yaml": resource.SHA256([]byte("config\n"))}, Started: "boot/1"}
@@ -617,8 +622,8 @@ func TestMarkdown(t *testing.T) {
 	}
 }
 
-// The Markdown must fit the size limit of a pull request comment. To fit, it loses diffs, but keeps
-// the risks and the change counts.
+// The Markdown output must fit the size limit of a pull request comment. If it is too long, the
+// diffs are omitted, but the risks and the change counts stay.
 func TestMarkdownFitsAComment(t *testing.T) {
 	doc := kept(t, designExample(t))
 	diff := strings.Repeat("a line of a file that is long enough to count\n", 100)
@@ -666,7 +671,8 @@ func TestMarkdownIsInert(t *testing.T) {
 		case inside && trimmed == fence:
 			inside = false
 		case !inside:
-			outside := regexp.MustCompile("````.*````").ReplaceAllString(line, "") // code spans are literal
+			// Ignore code spans, because Markdown does not interpret their content.
+			outside := regexp.MustCompile("````.*````").ReplaceAllString(line, "")
 			for _, bad := range []string{"<script", "</script", "@everyone", " #12", "<b>"} {
 				if strings.Contains(outside, bad) {
 					t.Errorf("%q stands in %q", bad, line)
@@ -679,7 +685,7 @@ func TestMarkdownIsInert(t *testing.T) {
 	}
 }
 
-// kept returns a delta's document after a round trip through JSON.
+// The function `kept` returns a delta's document after a round trip through JSON.
 func kept(t *testing.T, d *plan.Delta) render.Document {
 	t.Helper()
 	var doc render.Document
@@ -690,8 +696,8 @@ func kept(t *testing.T, d *plan.Delta) render.Document {
 	return doc
 }
 
-// promises checks the rules that every printed plan must follow, such as no secrets and no trailing
-// whitespace.
+// The function `promises` checks the rules that every printed plan must follow, such as no secrets
+// and no trailing whitespace.
 func promises(t *testing.T, printed string) {
 	t.Helper()
 	if strings.Contains(printed, secret) {

@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// All route changes are one step, and a long list is truncated.
+// The plan shows all static routes of a host as one step. A long list of routes is truncated.
 func TestStaticRoutes(t *testing.T) {
 	const begin = "# risks\n  connection: changes on emei may interrupt SSH: a host rolls back the changes marked\n      (auto-rollback) unless kinstall can reconnect\n\n# host emei\n"
 	const end = "\nPlan: 1 to create, 0 to change, 0 to delete, 0 to restart on 1 of 1 host; 0 hosts unchanged.\n"

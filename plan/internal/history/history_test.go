@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// settings parses a text such as "a=1 b=2" into a map.
+// The function `settings` parses a text such as "a=1 b=2" into a map.
 func settings(text string) map[string]string {
 	all := map[string]string{}
 	for word := range strings.FieldsSeq(text) {
