@@ -48,7 +48,8 @@ func TestReservedFlagsCannotBeOverridden(t *testing.T) {
 			"audit-log-maxage", "audit-log-maxbackup", "audit-log-maxsize", "audit-log-path", "audit-policy-file", "authentication-config",
 			"profiling", "service-account-extend-token-expiration", "tls-cipher-suites",
 		},
-		"controller_manager": {"bind-address", "controllers", "profiling"}, // bind-address is safe to override, because the probes use the address that the user sets
+		// The user may override bind-address, because the probes then use the same address.
+		"controller_manager": {"bind-address", "controllers", "profiling"},
 		"scheduler":          {"bind-address", "profiling"},
 		"kubelet":            nil,
 		"etcd":               {"feature-gates", "watch-progress-notify-interval"},
@@ -109,8 +110,9 @@ func flagsIn(text, before string) []string {
 func TestReservedSettingsCannotBeOverridden(t *testing.T) {
 	free := []string{
 		"kubelet.failSwapOn", "kubelet.resolvConf",
-		"kubelet.clusterDNS",   // for a node-local DNS cache
-		"kubelet.cgroupDriver", // the user may choose either driver, because the container runtime is configured with the same driver
+		"kubelet.clusterDNS", // users override this to run a node-local DNS cache
+		// The user may choose either driver, because the container runtime gets the same one.
+		"kubelet.cgroupDriver",
 		"kubelet.podPidsLimit", "kubelet.protectKernelDefaults", "kubelet.seccompDefault", "kubelet.tlsCipherSuites",
 		"runtime.plugins.'io.containerd.cri.v1.runtime'.containerd.default_runtime_name",
 		"runtime.plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.runtime_type",

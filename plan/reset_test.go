@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// noted adds the file of originals to a host's facts. That file describes the state of the host
-// before kinstall changed it.
+// The function noted adds the file of originals, with the given content, to a host's facts. That
+// file describes the state of the host before kinstall changed it.
 func noted(facts fact.Set, list string) {
 	facts.Put(fact.Key{Kind: fact.KindFile, Name: fact.OriginalsPath}, fact.File{Exists: true, Content: []byte(list)})
 }

@@ -14,7 +14,7 @@ func secretboxKey(name string) resource.StorageKey {
 	return resource.StorageKey{Provider: "secretbox", Name: name, Fingerprint: "of " + name}
 }
 
-// withTwoKeys is a pki directory with the encryption keys "one" and "two".
+// withTwoKeys returns a fake pki directory with the encryption keys "one" and "two".
 func withTwoKeys(t *testing.T) casWithKeys {
 	return casWithKeys{newTestCA(t), map[string]resource.EncryptionKeyFile{"one": {Fingerprint: "of one", Length: 32}, "two": {Fingerprint: "of two", Length: 32}}}
 }
@@ -73,8 +73,10 @@ func TestRestoreChecksEncryptionKeys(t *testing.T) {
 	a := withTwoKeys(t)
 	one, plain := secretboxKey("one"), resource.InTheClear()
 	for _, test := range []struct {
-		name            string
-		hosts, wanted   string // the encryption key that the hosts use now, and the key in the inventory; "" for no encryption, and "new" for fresh hosts
+		name string
+		// The field hosts names the encryption key that the hosts use now, or is "new" for fresh
+		// hosts. The field wanted names the key in the inventory. In both, "" means no encryption.
+		hosts, wanted   string
 		backup          resource.StorageKey
 		rewrites        bool
 		refusal, advice string

@@ -18,7 +18,7 @@ import (
 
 var backup = resource.Snapshot{SHA256: strings.Repeat("ab", 32), Size: 1 << 20, Revision: 41, Taken: "2027-01-02 03:04 UTC"}
 
-// restored returns a delta's items of one kind, by host.
+// The function restored returns a delta's items of the given resource kind, by host.
 func restored(d *Delta, kind resource.Kind) map[string]Item {
 	items := map[string]Item{}
 	for _, item := range d.Items {
@@ -35,7 +35,7 @@ func etcdHas(o Observed, p *Plan, host string, cluster uint64) {
 	o.Hosts[host].Facts.Put(fact.Key{Kind: fact.KindFile, Name: layout.MemberDirectory(p.Inventory)}, fact.File{Exists: cluster != 0, Type: "directory"})
 }
 
-// tellRevision adds the revision that a running etcd reports.
+// tellRevision sets etcd's current revision to 99 in the observed facts.
 func tellRevision(t *testing.T, observed Observed) {
 	t.Helper()
 	found, err := observed.Cluster.EtcdMembers()
@@ -62,7 +62,9 @@ func TestRestoreRunningCluster(t *testing.T) {
 	if slices.ContainsFunc(d.Turns, func(turn Turn) bool { return turn.Group == model.GroupEtcd }) {
 		t.Errorf("members take turns: %v", d.Turns)
 	}
-	for _, item := range d.Items { // the reason must be the restore, because the cluster's current objects will be replaced
+	// Every deferred step must name the restore as its reason, because the restore replaces the
+	// cluster's current objects.
+	for _, item := range d.Items {
 		if item.Change.Action == resource.Deferred && item.Change.Reasons[0].Text != "the cluster's objects will be those of the backup" {
 			t.Errorf("%s is known after apply: %v", item.Step.ID(), item.Change.Reasons)
 		}
@@ -135,7 +137,7 @@ func TestRestoredRevisions(t *testing.T) {
 		{backup, 0, 1_000_000_000},
 		{backup, 41, 1_000_000_000},
 		{backup, 99, 2_000_000_000},
-		{backup, 2_500_000_000, 4_000_000_000}, // restored twice before
+		{backup, 2_500_000_000, 4_000_000_000}, // earlier restores have already raised the revision
 		{seen, 0, 4_000_000_000},
 		{seen, 5_000_000_000, 6_000_000_000},
 	} {
@@ -309,9 +311,10 @@ func TestRestoreWhenQuorumIsLost(t *testing.T) {
 	keepsPhases(t, d, d.Graph())
 }
 
-// Both the control plane and kube-proxy read ca.crt. A restore starts the control plane without a
-// rolling update, and kube-proxy waits for the control plane. The file must therefore not be
-// written as part of kube-proxy's rolling update, or the two would wait for each other.
+// Both the control plane and kube-proxy read ca.crt. In a restore, kube-proxy's rolling update
+// waits for the control plane, which starts without a rolling update. If ca.crt were written as
+// part of kube-proxy's update, the two would wait for each other. The file must therefore be
+// written earlier.
 func TestRestoreWritesSharedFilesFirst(t *testing.T) {
 	inv := loadDraft(t, draft{masters: 1, workers: 1, runtime: "containerd", network: `"routes" {}`})
 	w := living(t, inv)

@@ -19,9 +19,11 @@ import (
 // health check on one host, it gets a rolling update on all hosts of its group.
 func TestRollingUpdateNeedsPassedHealthCheck(t *testing.T) {
 	for _, c := range []struct {
-		name   string
-		record *fact.Record // the state file entry of shaolin's container runtime; the other hosts' runtimes have not passed a health check
-		want   int          // number of control-plane runtimes in the rolling update
+		name string
+		// The field record is the state file entry of the container runtime on shaolin. The other
+		// hosts get the same entry, but marked as not having passed a health check.
+		record *fact.Record
+		want   int // number of control-plane runtimes in the rolling update
 	}{
 		{"none is known", nil, 0},
 		{"none was seen", &fact.Record{Inputs: map[string]string{"file:/x": "1"}, Unproven: true}, 0},
@@ -143,7 +145,8 @@ func TestRollingUpdateOfCrashedStaticPod(t *testing.T) {
 	}
 }
 
-// Saved copies of secrets are deleted as soon as no rollback needs them.
+// A rolling update saves copies of the files that it replaces. Copies of secrets are marked, so
+// that the apply deletes them as soon as no rollback needs them.
 func TestRollingUpdateDeletesCopiesOfSecrets(t *testing.T) {
 	for part, want := range map[resource.Part]bool{
 		resource.PartPrivateKey: true, resource.PartVRRPPassword: true,
@@ -172,8 +175,8 @@ func TestRollbackUsesDistributionPaths(t *testing.T) {
 	}
 }
 
-// A service with an expired certificate counts as down. Its update does not wait for the service to
-// be healthy on the other hosts, because their certificates have expired too.
+// A service with an expired certificate counts as down. Its update therefore does not wait for the
+// service to be healthy on the other hosts, whose certificates may have expired too.
 func TestRollingUpdateAfterCertificatesExpired(t *testing.T) {
 	p := compile(t, load(t, "lab"))
 	unit := resource.Unit{Name: KubeletUnit}

@@ -34,7 +34,10 @@ func TestExternalNetworkReadyChecks(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		settingCase
-		want []string // for each host: "ready" if it must be Ready again, "after HOST" if HOST must be Ready first
+		// The field want has one line for each updated host. "ready" means that the update waits
+		// for this node to be Ready again. "after HOST" means that HOST must be Ready first.
+		// "inconclusive" means that Turn.Inconclusive is set.
+		want []string
 	}{
 		{settingCase{name: "kubelets", before: external, after: kubelets}, []string{"cp ready", "node ready"}},
 		{settingCase{name: "runtimes", before: external, after: runtimes}, []string{"cp ready", "node ready"}},

@@ -145,7 +145,7 @@ func TestRegistryCredentials(t *testing.T) {
 	found := map[string]string{}
 	for _, s := range p.Steps {
 		f, ok := s.Resource.(resource.File)
-		if !ok || !bytes.Contains([]byte(f.Content), []byte("cHVsbGVyOnMzY3I6ZXQ=")) { // puller:s3cr:et
+		if !ok || !bytes.Contains([]byte(f.Content), []byte("cHVsbGVyOnMzY3I6ZXQ=")) { // the base64 encoding of "puller:s3cr:et"
 			continue
 		}
 		found[s.Host] = f.Path

@@ -39,7 +39,7 @@ host "node" {
 }
 `
 
-// edits are pairs of old and new text for settingsInventory.
+// The type edits lists replacements in settingsInventory, as pairs of old and new text.
 type edits []string
 
 func settingsPlan(t *testing.T, e edits) *Plan {
@@ -78,8 +78,8 @@ type settingCase struct {
 	limit         []string
 	hosts         func(*world)   // changes the hosts after the installation
 	observe       func(Observed) // adds facts that the simulation does not provide
-	// The field refused is a substring of the plan's only problem, or "" for no problem. The field
-	// named is a substring of one of the plan's disruptions, or "" for no disruption.
+	// The field "refused" is a substring of the plan's only problem, or "" for no problem. The
+	// field "named" is a substring of one of the plan's disruptions, or "" for no disruption.
 	refused, named string
 }
 

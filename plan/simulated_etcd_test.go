@@ -39,7 +39,7 @@ func (e *simEtcd) add(host, url string, learner bool) uint64 {
 // find returns the index of the first matching member, or -1.
 func (e *simEtcd) find(fits func(simMember) bool) int { return slices.IndexFunc(e.members, fits) }
 
-// initial returns the --initial-cluster value that a joining member must have.
+// The method initial returns the --initial-cluster value that a joining member must have.
 func (e *simEtcd) initial() string {
 	var all []string
 	for _, m := range e.members {
@@ -49,7 +49,8 @@ func (e *simEtcd) initial() string {
 	return strings.Join(all, ",")
 }
 
-// lists reports whether a host's etcd data belongs to a member in etcd's current member list.
+// The method lists reports whether a host's etcd data belongs to a member in etcd's current member
+// list.
 func (w *world) lists(host string) bool {
 	id := w.host(host).member
 	return id != 0 && w.etcd.find(func(m simMember) bool { return m.id == id }) >= 0
@@ -59,8 +60,8 @@ func (w *world) memberRuns(m simMember) bool {
 	return !w.host(m.host).down && w.host(m.host).member == m.id && w.runs(m.host, layout.EtcdService)
 }
 
-// voters counts the running voting members and all voting members. The parameter without is the ID
-// of a member to exclude.
+// The method voters counts the running voting members and all voting members. It skips the member
+// whose ID is passed as the argument.
 func (w *world) voters(without uint64) (up, all int) {
 	for _, m := range w.etcd.members {
 		if m.learner || m.id == without {
@@ -79,9 +80,9 @@ func (w *world) quorum() bool {
 	return all > 0 && up > all/2
 }
 
-// joins simulates the start of etcd on a host, and reports whether it succeeds. A host without data
-// either bootstraps a new cluster or joins the existing cluster. To join, the member list in its
-// bootstrap file must match etcd's member list exactly.
+// The method joins simulates the start of etcd on a host, and reports whether it succeeds. A host
+// without data either bootstraps a new cluster or joins the existing cluster. It can join only if
+// the member list in its bootstrap file matches etcd's member list exactly.
 func (w *world) joins(host string) bool {
 	h := w.host(host)
 	if h.member == 0 {
@@ -229,7 +230,7 @@ func (r *simRun) changeList(item Item) error {
 	})
 }
 
-// candidates returns the hosts that can be etcd members.
+// The method candidates returns the hosts that can be etcd members.
 func (d draft) candidates() []string {
 	var names []string
 	for i := range d.masters {

@@ -24,7 +24,7 @@ const (
 	powerCut   = "the host loses its power"
 )
 
-// crashed is the panic value that simulates kinstall being killed.
+// The type crashed is the panic value that simulates kinstall being killed.
 type crashed struct{}
 
 var errLost = errors.New("the connection broke")
@@ -52,7 +52,7 @@ type simRun struct {
 	failed  []error // errors that would set the exit code
 
 	// State for checking the invariants.
-	begin   map[StepID]fact.Record // the state file entries of the services in rolling updates and of their files, from before the run
+	begin   map[StepID]fact.Record // for each step of a rolling update, its state file entry before the run
 	serving map[string]int         // for each process that was running before the run, how often it had been started
 	seen    map[StepID]bool        // the services in rolling updates that the simulation has found healthy
 	proven  map[string]bool        // components whose first updated instance (the canary) has passed its health check; see programOf
@@ -65,9 +65,13 @@ type simNode struct {
 	waiting int
 	skipped bool
 
-	asked   bool // true once the other members of the group were found healthy; after that, only a power cut can make them unhealthy
+	// The field asked is true once the other members of the group were found healthy. After that,
+	// only a power cut can make them unhealthy.
+	asked   bool
 	changed []Item
-	before  map[resource.Process]string // the process identities from before the change; if nil, the health check does not require a new process
+	// The field "before" holds the process identities from before the change. If it is nil, the
+	// health check does not require a new process.
+	before map[resource.Process]string
 }
 
 func (n *simNode) item() Item { return n.Items[len(n.Items)-1] }
@@ -164,7 +168,7 @@ func (r *simRun) execute() (died bool) {
 }
 
 func (r *simRun) fatalf(format string, args ...any) {
-	if r.t == nil { // a deterministic run
+	if r.t == nil { // the run has a fixed order and does not use rapid
 		r.w.tb.Fatalf(format, args...)
 	}
 	r.t.Fatalf(format, args...)
@@ -176,7 +180,8 @@ func (r *simRun) fail(err error) {
 	}
 }
 
-// script runs one action on a host, and injects the fault that is scheduled for this script.
+// The method script simulates sending one script to a host. It calls the function do, and injects
+// the fault that is scheduled for this script, if any.
 func (r *simRun) script(host string, do func() error) error {
 	r.moment++
 	fault := r.faults[r.moment]
@@ -212,10 +217,10 @@ func (r *simRun) script(host string, do func() error) error {
 	return err
 }
 
-// quiet reports whether no process is starting and no service is in the middle of its rolling
-// update. An update begins with a check that the service is healthy on the other hosts. The
-// simulation cuts power only when quiet is true, because that check can't protect against a later
-// failure.
+// The method quiet reports whether no process is starting and no service is in the middle of its
+// rolling update. The simulation cuts power only at such moments. kinstall checks the other hosts
+// only at the beginning of an update, so it can't protect against a host that fails during the
+// update.
 func (r *simRun) quiet() bool {
 	for _, h := range r.w.hosts {
 		for _, p := range h.processes {
@@ -236,8 +241,8 @@ func (r *simRun) do(what func()) {
 	r.queue = append(r.queue, func() { r.waiting = 0; what() })
 }
 
-// await queues the function try, and passes its result to the callback. If try returns errNot, it
-// is retried as long as other queued actions make progress.
+// The method await queues the function try, and passes its result to the callback. If try returns
+// errNot, it is retried as long as other queued actions make progress.
 func (r *simRun) await(try func() error, then func(error)) {
 	var again func()
 	again = func() {
@@ -280,7 +285,7 @@ func (r *simRun) settle(n *simNode, ok bool) {
 	}
 }
 
-// plain executes a step that is not part of a rolling update.
+// The method plain executes a step that is not part of a rolling update.
 func (r *simRun) plain(n *simNode) {
 	item := n.item()
 	end := func(err error) {
@@ -381,8 +386,8 @@ func (r *simRun) perform(item Item) (fact.Record, error) {
 // errStale is the simulation's equivalent of provision.ErrStale.
 var errStale = errors.New("changed on the host since it was planned")
 
-// unchanged simulates the check that a file has not changed since the plan was made. Scripts run
-// this check before they write a file.
+// The method unchanged returns errStale if a file has changed since the plan was made. The real
+// scripts make the same check before they write a file.
 func (r *simRun) unchanged(item Item) error {
 	var path string
 	switch f := item.Step.Resource.(type) {
@@ -515,8 +520,8 @@ func (r *simRun) ask(n *simNode) error {
 	return nil
 }
 
-// processes returns the current identity of each process that a service's health checks watch.
-// Comparing identities before and after an update shows whether a process was restarted.
+// The method processes returns the current identity of each process that a service's health checks
+// watch. Comparing identities before and after an update shows whether a process was restarted.
 func (r *simRun) processes(n *simNode) map[resource.Process]string {
 	found := map[resource.Process]string{}
 	for _, c := range n.item().Step.Rollout.After {
@@ -561,8 +566,8 @@ func (r *simRun) change(n *simNode) error {
 	return nil
 }
 
-// The method named after runs the health checks of an updated service. It also checks that the
-// service has a new process.
+// The method "after" runs the health checks of an updated service. If the map "before" holds the
+// previous process identities, the service must also have a new process.
 func (r *simRun) after(n *simNode, before map[resource.Process]string) (map[resource.Process]string, error) {
 	host := n.host()
 	if r.w.host(host).down {

@@ -70,8 +70,8 @@ type workstation struct {
 	key string // "" for no encryption
 }
 
-// team is the state of TestSimulatedTeam. It tracks the keys in use and the retired keys by itself,
-// so that the test does not depend on kinstall's own records.
+// The type team is the state of TestSimulatedTeam. It tracks the keys in use and the retired keys
+// by itself, so that the test does not depend on kinstall's own records.
 type team struct {
 	t       *rapid.T
 	tb      testing.TB
@@ -79,8 +79,9 @@ type team struct {
 	masters int
 	dirs    [2]*workstation
 
-	// Loading, compiling and generating RSA keys would take most of the test's time.
-	inventories map[string]*inventory.Inventory // by text; shared by all sequences
+	// The next three fields are caches. Without them, loading inventories, compiling plans and
+	// generating RSA keys would take most of the test's time.
+	inventories map[string]*inventory.Inventory // by inventory text; shared by all random test runs
 	plans       map[string]*Plan                // by the inventory's key and the content of the pki directory
 	firstKey    string                          // a directory with the service account key of all installations
 
@@ -152,8 +153,9 @@ func (m *team) open(d *workstation) {
 	m.dir, m.store = d, store
 }
 
-// createFirstKey gives an installation the service account key that the first sequence has created.
-// Keys that are created later in a sequence are always new.
+// createFirstKey gives a new installation its service account key. The key is generated once and
+// reused by all random test runs, because generating it is slow. Keys that a later rotation creates
+// are always new.
 func (m *team) createFirstKey(a resource.Authority) {
 	m.must(os.Chmod(m.firstKey, 0o700))
 	store, err := pki.Open(m.firstKey, pki.Options{})
@@ -248,8 +250,8 @@ func (m *team) restore(d *workstation) {
 	m.run("restore", d, m.compile(d, "").Restore(resource.Snapshot{SHA256: "backup", Revision: 1, Contents: m.restores}), true)
 }
 
-// The method copy overwrites a workstation's inventory or pki directory with the other user's, even
-// if the other user's is older.
+// The method copy replaces a workstation's inventory or pki directory with a copy from the other
+// workstation, even if that copy is older.
 func (m *team) copy(to *workstation) {
 	from := m.dirs[1-slices.Index(m.dirs[:], to)]
 	if rapid.Bool().Draw(m.t, "inventory") {
@@ -296,8 +298,8 @@ func (m *team) recover(d *workstation) {
 	}
 }
 
-// ring returns the keys with which an API server reads Secrets. The API server writes with the
-// first key.
+// The method ring returns the keys with which an API server reads Secrets. The API server writes
+// with the first key.
 func (m *team) ring(host string) []resource.StorageKey {
 	files := m.w.host(host).files
 	if !bytes.Contains(files[layout.ManifestPath(layout.APIServerPod)].Content, []byte(layout.EncryptionFlag)) {

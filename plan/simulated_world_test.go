@@ -23,16 +23,16 @@ import (
 // badLevel is an invalid log level. A simulated process that reads it at startup fails.
 const badLevel = "no-such-level"
 
-// world is a simulated set of hosts with their cluster. It models what a plan can query: files,
-// processes with the files that they loaded at startup, and the hosts' state files. It does not
-// check any invariants, because the tests do that.
+// The type world is a simulated set of hosts with their cluster. It models what a plan can query:
+// files, processes with the files that they loaded at startup, and the hosts' state files. The
+// tests check the invariants of a whole run.
 type world struct {
 	tb     testing.TB
 	testCA testCA
 	clock  time.Time
 	hosts  map[string]*simHost
 	nodes  map[string]fact.Node
-	// registered are the nodes that have registered with the API.
+	// The field registered holds the names of the nodes that have registered with the API.
 	registered map[string]bool
 	objects    map[string]string // manifests by key
 	keys       map[string]string // etcd's keys
@@ -42,7 +42,7 @@ type world struct {
 	// pods holds the pods on each node.
 	deprecated map[string]fact.Deprecated
 	pods       map[string][]fact.NodePod
-	// started, if not nil, is called each time a process starts.
+	// If the callback "started" is set, it is called each time a process starts.
 	started func(host, name string, p *simProcess)
 	etcd    simEtcd
 	// intercept, if not nil, is called before each step. If it returns true, it has executed the
@@ -68,13 +68,13 @@ type simHost struct {
 type simProcess struct {
 	pod   bool
 	reads []string
-	// loaded contains the digests of the files that the process read at its last start.
+	// The field loaded holds the digests of the files that the process read at its last start.
 	loaded    map[string]string
 	starts    int
 	began     time.Time
 	running   bool
-	starting  bool // will run in a moment
-	unhealthy bool // has failed
+	starting  bool // the process has started and will soon be running
+	unhealthy bool // the process failed to start
 	// withKubelet is true for a pod that was restarted because its kubelet restarted.
 	withKubelet bool
 	// version is the Kubernetes version in the process's binary or manifest, or "" if the process
@@ -82,8 +82,8 @@ type simProcess struct {
 	version string
 	// port is the port on which a load balancer listens, or 0 for other processes.
 	port int
-	// The field named only injects a fault. If it is not nil, it maps paths to digests, and the
-	// process fails to start unless its files have exactly these digests.
+	// The field "only" is used to inject a fault. If it is not nil, it maps paths to digests, and
+	// the process fails to start unless its files have exactly these digests.
 	only map[string]string
 }
 
@@ -113,7 +113,7 @@ func (w *world) host(name string) *simHost {
 	return w.hosts[name]
 }
 
-// pass advances the clock by a second.
+// The method pass advances the clock by a second.
 func (w *world) pass() { w.clock = w.clock.Add(time.Second) }
 
 func (w *world) put(host, path string, file fact.File) {
@@ -129,9 +129,9 @@ func (w *world) write(host, path string, content []byte, own resource.Ownership)
 	return sum
 }
 
-// has reports whether a process with an injected fault may start. The first map holds the required
-// digests by path. Each of those files must be on the host, and the process must have loaded no
-// other content.
+// The method "has" reports whether a process with an injected fault may start. The first map holds
+// the required digests by path, and each of those files must be on the host. The second map holds
+// the digests that the process has loaded, and each of them must be in the first map.
 //
 // The required files are looked up on the host and not in the second map. After a rollback, the
 // simulation still gives the process the file list of the new configuration, which may lack a file
@@ -258,7 +258,7 @@ func (w *world) runs(host, process string) bool {
 	return p != nil && p.running
 }
 
-// up counts the hosts with a role on which the given process is running. The second result counts
+// The method up returns two counts: the hosts with the given role that run the given process, and
 // all hosts with that role.
 func (w *world) up(inv *inventory.Inventory, role, process string) (up, all int) {
 	for _, h := range inv.With(role) {
@@ -281,7 +281,7 @@ func (w *world) ready(host string) bool {
 
 var errNot = errors.New("does not hold")
 
-// passes evaluates a health check step (a gate) once.
+// The method passes evaluates a health check step (a gate) once.
 func (w *world) passes(inv *inventory.Inventory, g resource.Gate) bool {
 	if len(g.Without) == 0 {
 		return w.holds(inv, g.Check)
@@ -291,7 +291,8 @@ func (w *world) passes(inv *inventory.Inventory, g resource.Gate) bool {
 	})
 }
 
-// holds reports whether a health check passes now. It simulates the checks in package provision.
+// The method holds reports whether a health check passes now. It simulates the checks in package
+// provision.
 func (w *world) holds(inv *inventory.Inventory, c resource.Check) bool {
 	switch c.Kind {
 	case resource.CheckEtcd:
@@ -335,7 +336,9 @@ func (w *world) holds(inv *inventory.Inventory, c resource.Check) bool {
 	case resource.CheckNode:
 		return w.api(inv) && w.ready(c.Host)
 	}
-	return true // the remaining checks pass: the caller checks processes itself, and the simulated network never fails
+	// All other checks pass. The caller checks processes itself, and the simulated network never
+	// fails.
+	return true
 }
 
 // observe answers a plan's queries.
@@ -411,7 +414,7 @@ func (w *world) observe(p *Plan) Observed {
 	return observed
 }
 
-// facts answers the queries to one host.
+// The method facts answers the queries to one host.
 func (w *world) facts(h inventory.Host, queries []fact.Query) fact.Set {
 	host := w.host(h.Name)
 	state := host.state
@@ -520,7 +523,7 @@ func (w *world) answer(host *simHost, q fact.Query) any {
 	return fact.Value{}
 }
 
-// read returns the paths of the files that a process reads at startup.
+// The function read returns the paths of the files that a process reads at startup.
 func read(inputs []resource.Input, more ...string) []string {
 	paths := more
 	for _, input := range inputs {
@@ -705,8 +708,8 @@ func (w *world) carryOutOnCluster(item Item) fact.Record {
 	return item.Change.Record
 }
 
-// keep saves copies of the files that a rolling update replaces, like the script in package
-// provision.
+// The method keep saves copies of the files that a rolling update replaces, like the script in
+// package provision.
 func (w *world) keep(host string, files []KeptFile) error {
 	h := w.host(host)
 	for _, kept := range files {

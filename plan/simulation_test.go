@@ -23,7 +23,7 @@ import (
 	"github.com/kinstall/kinstall/plan/rollout"
 )
 
-// draft holds the parameters of a generated inventory.
+// The type draft holds the parameters of a generated inventory.
 type draft struct {
 	masters, workers int
 	runtime, network string
@@ -43,7 +43,7 @@ type draft struct {
 	members          []string // etcd members; nil means the control-plane nodes
 }
 
-// flagged lists the components that accept flags.
+// The variable flagged lists the components that accept flags.
 var flagged = []string{"etcd", "api_server", "controller_manager", "scheduler", "kubelet"}
 
 func (d draft) text() string {
@@ -143,8 +143,7 @@ func drawDraft(t *rapid.T) draft {
 	return d
 }
 
-// drawBalancer places a load balancer on a random number of control-plane nodes. If it draws zero
-// and the cluster has three control-plane nodes, it selects node-local load balancers instead.
+// drawBalancer places a load balancer on a random number of control-plane nodes, possibly on none.
 func (d *draft) drawBalancer(t *rapid.T) {
 	d.balancers = rapid.IntRange(0, min(3, d.masters)).Draw(t, "balancers")
 	if d.balancers > 0 {
@@ -217,7 +216,7 @@ func loadDraft(tb testing.TB, d draft) *inventory.Inventory {
 
 var modelCA = sync.OnceValue(func() testCA { return newTestCA(&testing.T{}) })
 
-// changes lists a delta's changes, except those on the local machine.
+// The function changes describes each change in a delta, except the changes on the local machine.
 func changes(d *Delta) []string {
 	var all []string
 	for _, item := range d.Items {
@@ -240,8 +239,8 @@ func (w *world) diff(t *rapid.T, p *Plan) *Delta {
 	return delta
 }
 
-// refused reports whether some host is down and the plan has problems. For example, a change of
-// etcd's members may be refused while a host is down.
+// The method refused reports whether some host is down and the plan has problems. For example,
+// kinstall may refuse to change etcd's members while a host is down.
 func (w *world) refused(p *Plan) bool {
 	down := 0
 	for _, h := range w.hosts {
@@ -252,8 +251,8 @@ func (w *world) refused(p *Plan) bool {
 	return down > 0 && len(p.Diff(w.observe(p)).Problems) > 0
 }
 
-// whole reports whether all hosts are up and the API responds. kinstall can remove a host only in
-// that state.
+// The method whole reports whether all hosts are up and the API responds. kinstall can remove a
+// host only in that state.
 func (w *world) whole(inv *inventory.Inventory) bool {
 	for _, h := range w.hosts {
 		if h.down {
@@ -263,8 +262,8 @@ func (w *world) whole(inv *inventory.Inventory) bool {
 	return w.api(inv)
 }
 
-// seeded sets a fixed random seed unless -rapid.seed is given. "make test-changes" passes that
-// flag.
+// The function seeded sets a fixed random seed unless -rapid.seed is given. "make test-changes"
+// passes that flag.
 func seeded(t *testing.T) {
 	t.Helper()
 	unlessSaid(t, "rapid.seed", "1")
@@ -329,7 +328,9 @@ func TestSimulation(t *testing.T) {
 		next := compileWith(t, loadDraft(t, second), a)
 		moved := second.members != nil
 		if moved && second.bad == "etcd" {
-			second.bad = "" // don't give etcd a bad flag while a member moves, because the joining host has no previous files to roll back to
+			// Don't give etcd a bad flag while a member moves, because the joining host has no
+			// previous files to roll back to.
+			second.bad = ""
 			next = compileWith(t, loadDraft(t, second), a)
 		}
 		w.upset(rt, !moved, second.bad != "etcd")
@@ -363,7 +364,7 @@ func TestSimulatedExamples(t *testing.T) {
 		}
 		for _, file := range files {
 			name := strings.TrimSuffix(strings.TrimPrefix(file, "../inventories/"), ".hcl")
-			if strings.HasSuffix(name, ".lock") { // left behind by someone who ran the example
+			if strings.HasSuffix(name, ".lock") { // skip a lock file that a run of the example has created
 				continue
 			}
 			t.Run(name, func(t *testing.T) {
@@ -405,7 +406,7 @@ func TestSimulatedInterruptions(t *testing.T) {
 	}
 }
 
-// upset injects these faults at random:
+// The method upset injects these faults at random:
 //   - A process fails to start if any of its files changes. This can affect etcd only if the
 //     parameter etcd is true.
 //   - One of three etcd members loses its data. This happens only if the parameter wipe is true.
@@ -439,7 +440,7 @@ func (w *world) restorePower() {
 	}
 }
 
-// calm removes the injected faults. Only processes with an invalid flag still fail.
+// The method calm removes the injected faults. Only processes with an invalid flag still fail.
 func (w *world) calm() {
 	w.restorePower()
 	for _, h := range w.hosts {
@@ -449,7 +450,7 @@ func (w *world) calm() {
 	}
 }
 
-// dark reports whether any host is powered off.
+// The method dark reports whether any host is powered off.
 func (w *world) dark() bool {
 	for _, h := range w.hosts {
 		if h.down {
@@ -459,8 +460,8 @@ func (w *world) dark() bool {
 	return false
 }
 
-// skew checks the most recently started processes against the Kubernetes version skew policy
-// (https://kubernetes.io/releases/version-skew-policy/).
+// The method skew checks the most recently started processes against the Kubernetes version skew
+// policy (https://kubernetes.io/releases/version-skew-policy/).
 func (r *simRun) skew() {
 	oldest, newest, oldestAt := "", "", ""
 	for _, h := range r.inv.With(inventory.RoleMaster) {
@@ -500,11 +501,12 @@ func (r *simRun) skew() {
 	}
 }
 
-// apply executes one run, with or without faults. It returns nil if the plan is refused.
+// The method apply executes one run, with or without faults. It returns nil if the plan is refused
+// while a host is powered off.
 func (w *world) apply(t *rapid.T, p *Plan, faults bool) *simRun {
 	if w.dark() {
 		if problems := p.Diff(w.observe(p)).Problems; len(problems) > 0 {
-			t.Logf("apply refuses: %v", problems) // an upgrade needs all API servers
+			t.Logf("apply refuses: %v", problems) // for example, an upgrade needs all API servers
 			return nil
 		}
 	}
@@ -518,7 +520,7 @@ func (w *world) apply(t *rapid.T, p *Plan, faults bool) *simRun {
 	}
 	t.Logf("apply: %d changes, %d turns, %d leave, faults %v", len(changes(delta)), len(delta.Turns), len(delta.Leaving), r.faults)
 	if len(delta.Problems) > 0 {
-		return r // nothing is applied
+		return r // a plan with problems is not applied
 	}
 	died := r.execute()
 	t.Logf("    died: %t; %v", died, r.failed)
@@ -580,7 +582,9 @@ func (r *simRun) mayTake(n *simNode) {
 		id := string(n.item().Step.Resource.ID())
 		if kubelet := r.w.host(host).processes[KubeletUnit]; of.process == layout.APIServerPod && id == string(layout.UnitID(KubeletUnit)) &&
 			kubelet != nil && inventory.MinorsBetween(kubelet.version, r.inv.Cluster.Version) != 0 {
-			id = of.step // treat the kubelet upgrade as a restart of this static pod, because it restarts the pod too
+			// A minor upgrade of the kubelet also restarts the API server's static pod, so check it
+			// like a restart of that pod.
+			id = of.step
 		}
 		if id != of.step || !r.w.runs(host, of.process) {
 			continue
@@ -595,7 +599,7 @@ func (r *simRun) mayTake(n *simNode) {
 	}
 }
 
-// promises checks the invariants that must be true at all times.
+// The method promises checks the invariants that must be true at all times.
 func (r *simRun) promises() {
 	r.skew()
 	away := map[string]int{}
@@ -615,7 +619,9 @@ func (r *simRun) promises() {
 			away[n.Turn.Group]++
 		}
 	}
-	unproven := map[string]int{} // for each component whose canary has not passed its health check yet, the number of instances that are down
+	// This map counts the instances that are down, by component. It covers only components whose
+	// first updated instance has not passed its health check yet.
+	unproven := map[string]int{}
 	for _, g := range Groups(r.inv) {
 		most := max(1, g.AtOnce)
 		if program := programOf(g); !r.proven[program] {
@@ -649,7 +655,8 @@ func processName(item Item) string {
 	return ""
 }
 
-// witness marks a service as healthy if its process has loaded the current versions of its files.
+// The method witness marks a service as healthy if its process has loaded the current versions of
+// its files.
 func (r *simRun) witness(n *simNode) {
 	h := r.w.host(n.host())
 	name := processName(n.item())
@@ -663,15 +670,16 @@ func (r *simRun) witness(n *simNode) {
 	r.seen[n.item().Step.ID()] = true
 }
 
-// ended fails the test if a failed update could not be rolled back, although all hosts were
-// reachable.
+// The method ended fails the test if a failed update could not be rolled back, although all hosts
+// were reachable.
 func (r *simRun) ended(c rollout.Command) {
 	if c.Kind == rollout.Failed && c.Stands == rollout.Unrestored && len(r.broken) == 0 {
 		r.fatalf("%s could not be rolled back: %v", c.Member, c.Err)
 	}
 }
 
-// finished checks that, after a complete run, every process that ran before still runs.
+// The method finished is called after a complete run. It checks that every process that was running
+// before the run is still running.
 func (r *simRun) finished() {
 	for at := range r.serving {
 		host, name, _ := strings.Cut(at, "/")

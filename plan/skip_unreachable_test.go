@@ -31,13 +31,13 @@ func simulatedCluster(t *testing.T, rt *rapid.T) (*world, draft) {
 	return w, d
 }
 
-// story runs a test scenario several times. Each time, the steps of an apply run in a different
-// valid order.
+// The function story runs a test scenario several times. Each time, the steps of an apply run in a
+// different valid order.
 func story(t *testing.T, tell func(*rapid.T)) {
 	t.Helper()
 	seeded(t)
 	checks := flag.Lookup("rapid.checks")
-	if checks.Value.String() == checks.DefValue { // keep a count that was set on the command line
+	if checks.Value.String() == checks.DefValue { // use 3 runs, unless the command line sets a count
 		if err := checks.Value.Set("3"); err != nil {
 			t.Fatal(err)
 		}
@@ -199,7 +199,8 @@ func TestSkipControlPlaneNodeDuringUpgrade(t *testing.T) {
 		w, d := simulatedCluster(t, rt)
 		d.kubernetes++
 		p := compileWith(t, loadDraft(t, d), modelCA())
-		// Only the workers and one control-plane node remain to be upgraded.
+		// Upgrade two of the three control-plane nodes first. The third node and the workers keep
+		// the old version.
 		limited := p.Limit([]string{"master-0", "master-2"})
 		for range 3 {
 			r := newSimRun(rt, w, limited.Diff(w.observe(limited)))
@@ -285,7 +286,7 @@ func TestSkipSimulation(t *testing.T) {
 		second := first.mutate(rt)
 		p = compileWith(t, loadDraft(t, second), modelCA())
 		down := rapid.SampledFrom(p.Hosts()).Draw(rt, "down")
-		w.host(down) // a new host may be down too
+		w.host(down) // create the simulated host, in case the change has just added it
 		w.powerCut(down)
 		delta := p.SkipUnreachable().Diff(w.observe(p))
 		if len(delta.Problems) > 0 {

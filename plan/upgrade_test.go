@@ -32,7 +32,7 @@ func (w *world) install(p *Plan) {
 	w.comeUp()
 }
 
-// living returns a running simulated cluster that was installed from an inventory.
+// The function living returns a running simulated cluster that was installed from an inventory.
 func living(t *testing.T, inv *inventory.Inventory) *world {
 	t.Helper()
 	w := newWorld(t, modelCA())
@@ -40,7 +40,8 @@ func living(t *testing.T, inv *inventory.Inventory) *world {
 	return w
 }
 
-// upgradable returns a draft with three control-plane nodes and two workers.
+// The function upgradable returns the parameters of an inventory with the given Kubernetes version,
+// three control-plane nodes and two workers.
 func upgradable(minor, patch int) draft {
 	return draft{
 		minor: minor, kubernetes: patch, etcd: 8, masters: 3, workers: 2, runtime: "containerd", network: `"routes" {}`, balancers: 1, batch: "2",
@@ -149,7 +150,7 @@ func TestUpgradeEdges(t *testing.T) {
 	}
 }
 
-// cycle returns the steps of the graph nodes that can't run because of a dependency cycle.
+// The function cycle returns the steps that can never run because of a dependency cycle.
 func cycle(nodes []Node) []StepID {
 	waiting := make([]int, len(nodes))
 	next := make([][]int, len(nodes))
@@ -182,7 +183,7 @@ func cycle(nodes []Node) []StepID {
 	return left
 }
 
-// reaches reports whether a node depends on another, directly or indirectly.
+// The function reaches reports whether one graph node depends on another, directly or indirectly.
 func reaches(nodes []Node, from, to int) bool {
 	seen := map[int]bool{}
 	var visit func(i int) bool
@@ -306,7 +307,8 @@ func TestUpgradeProblems(t *testing.T) {
 	golden(t, "testdata/upgrade/problems.txt", []byte(got.String()))
 }
 
-// versions maps "HOST PROCESS" to the running version.
+// The method versions returns the Kubernetes version of each running process. The keys have the
+// form "HOST PROCESS".
 func (w *world) versions() map[string]string {
 	found := map[string]string{}
 	for host, h := range w.hosts {
@@ -465,7 +467,8 @@ func TestUpgradeReturnsDrainedServerToBalancers(t *testing.T) {
 		}
 	}
 	for _, s := range p.Steps {
-		if manifest, ok := s.Resource.(resource.StaticPod); ok && s.Host == "master-1" && s.Resource.ID() == pod { // the killed apply wrote this manifest, but did not run the health check
+		// The killed apply wrote this manifest, but did not run the health check.
+		if manifest, ok := s.Resource.(resource.StaticPod); ok && s.Host == "master-1" && s.Resource.ID() == pod {
 			h, _ := p.Inventory.Host(s.Host)
 			text, _ := manifest.Render(w.facts(h, p.Queries(s.Host)))
 			w.write(s.Host, manifest.Path, []byte(text), manifest.Own())

@@ -100,7 +100,7 @@ func TestPreflightVirtualIP(t *testing.T) {
 		networks    []string
 		mac         string
 		holder      string
-		shared      bool // the host that has the virtual IP got it from kinstall's keepalived
+		shared      bool // the host named in holder runs a keepalived that kinstall installed
 		unreachable string
 		want        string
 	}{

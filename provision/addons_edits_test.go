@@ -12,8 +12,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// spellings lists different ways to write the manifest of the same Kubernetes object. The map's key
-// is "KIND/NAME". In each manifest, the test replaces VALUE with a label.
+// The variable spellings lists different ways to write the manifest of the same Kubernetes object.
+// The map's key is "KIND/NAME". In each manifest, the test replaces VALUE with a label.
 var spellings = map[string][]string{
 	"ConfigMap/edited": {
 		"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: edited, labels: {VALUE}}",

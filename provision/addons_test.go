@@ -253,7 +253,8 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 
 func immutableField(t *testing.T, w *addonWorld) {
 	const job = "apiVersion: batch/v1\nkind: Job\nmetadata: {name: setup}\nspec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: none, command: [%s]}]}}}\n"
-	w.options.Deadlines.Step = time.Second // no controller starts the Job
+	// The Job never finishes, because no controller runs it. Do not wait long for it.
+	w.options.Deadlines.Step = time.Second
 	w.blocks = w.manifest(t, "setup", fmt.Sprintf(job, "one"))
 	_, _ = w.try(t.Context(), t, nil)
 	w.options.Deadlines.Step = 0
@@ -397,7 +398,7 @@ func selfDeletingJob(t *testing.T, w *addonWorld) {
 	w.blocks = w.manifest(t, "once", fmt.Sprintf(job, "one"))
 	if _, err := w.try(t.Context(), t, func(e Event) {
 		if _, gate := e.Item.Step.Resource.(resource.Gate); gate && e.Kind == Started {
-			w.kubectl(t, "delete job once") // simulates the TTL controller
+			w.kubectl(t, "delete job once") // simulates the TTL controller, which deletes a finished Job
 		}
 	}); err != nil {
 		t.Error(err)

@@ -191,7 +191,7 @@ func (w *addonWorld) helm(t *testing.T, args string) string {
 	return w.run(t, filepath.Join(w.mirror.Dir, components.Helm), strings.Fields(args)...)
 }
 
-// put writes files. Its arguments alternate between a file name and that file's content.
+// The method put writes files. Its arguments alternate between a file name and that file's content.
 func (w *addonWorld) put(t failer, files ...string) {
 	t.Helper()
 	for pair := range slices.Chunk(files, 2) {
@@ -206,15 +206,15 @@ func (w *addonWorld) put(t failer, files ...string) {
 	}
 }
 
-// chart writes a chart with one template, and returns an addon block for it. The namespace has the
-// same name as the chart.
+// The method chart writes a chart with one template, and returns an addon block for it. The
+// namespace has the same name as the chart.
 func (w *addonWorld) chart(t failer, name, template string, attributes ...string) string {
 	t.Helper()
 	w.put(t, name+"/Chart.yaml", "apiVersion: v2\nname: "+name+"\nversion: 1.0.0\n", name+"/templates/all.yaml", template)
 	return fmt.Sprintf("addon %[1]q {\nchart = %[1]q\nnamespace = %[1]q\n%s\n}\n", name, strings.Join(attributes, "\n"))
 }
 
-// manifest writes a manifest, and returns an addon block for it.
+// The method manifest writes a manifest, and returns an addon block for it.
 func (w *addonWorld) manifest(t failer, name, content string, attributes ...string) string {
 	t.Helper()
 	w.put(t, name+".yaml", content)
@@ -231,13 +231,13 @@ func (w *addonWorld) inventory(t failer) *inventory.Inventory {
 	return inv
 }
 
-// plan connects, takes the locks and computes the delta, as apply does. It includes only the
-// add-ons' steps.
+// The method plan connects, takes the locks and computes the delta, as `kinstall apply` does. The
+// delta includes only the add-ons' steps.
 func (w *addonWorld) plan(t failer) (*plan.Delta, *fleet.Fleet) {
 	t.Helper()
 	inv, files, digests := w.inventory(t), map[string][]byte{}, map[string]string{}
 	for _, path := range plan.OperatorFiles(inv) {
-		files[path], _ = os.ReadFile(path) // fails for a chart, which is a directory
+		files[path], _ = os.ReadFile(path) // ignore the error for a chart, which is a directory
 	}
 	for _, r := range plan.Releases(inv) {
 		digests[r.Location] = resource.SHA256(nil)
@@ -272,7 +272,7 @@ func (w *addonWorld) plan(t failer) (*plan.Delta, *fleet.Fleet) {
 	return d, f
 }
 
-// outputs renders a plan in every output format and returns the concatenated text.
+// The function outputs renders a plan in every output format and returns the concatenated text.
 func outputs(t failer, d *plan.Delta) string {
 	t.Helper()
 	var all bytes.Buffer
@@ -292,7 +292,7 @@ func text(d *plan.Delta) string {
 	return b.String()
 }
 
-// try plans and applies, and returns the plan and the apply's error.
+// The method try computes a plan and applies it. It returns the plan and the apply's error.
 func (w *addonWorld) try(ctx context.Context, t failer, notify func(Event)) (*plan.Delta, error) {
 	t.Helper()
 	d, f := w.plan(t)
@@ -316,7 +316,7 @@ func (w *addonWorld) apply(t failer, blocks ...string) *plan.Delta {
 	return d
 }
 
-// look computes the plan for the given addon blocks without applying it.
+// The method look computes the plan for the given addon blocks without applying it.
 func (w *addonWorld) look(t failer, blocks ...string) *plan.Delta {
 	t.Helper()
 	w.blocks = strings.Join(blocks, "")
@@ -325,7 +325,7 @@ func (w *addonWorld) look(t failer, blocks ...string) *plan.Delta {
 	return d
 }
 
-// shows checks that a plan's text contains the wanted strings.
+// The function shows checks that a plan's text contains the wanted strings.
 func shows(t failer, d *plan.Delta, wanted ...string) {
 	t.Helper()
 	printed := text(d)

@@ -55,8 +55,8 @@ func (r *localReleases) Fetch(_ context.Context, location, _ string, progress fu
 	return file, nil
 }
 
-// release registers a release file with the given location and content, and returns the file's
-// digest.
+// The method release registers a release file with the given location and content, and returns the
+// file's digest.
 func (r *localReleases) release(t *testing.T, location string, content []byte) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), path.Base(location))
@@ -67,7 +67,7 @@ func (r *localReleases) release(t *testing.T, location string, content []byte) s
 	return resource.SHA256(content)
 }
 
-// archive packs files in a gzipped tar, like a release archive.
+// The function archive packs files in a gzipped tar, like a release archive.
 func archive(t *testing.T, files map[string]string) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -93,7 +93,7 @@ func (f *testFleet) withReleases(r *localReleases) *Executor {
 	return e
 }
 
-// uploads lists the files in a connection's staging directory.
+// The function uploads lists the files in a host's staging directory for uploads.
 func uploads(t *testing.T, f *testFleet, host string) []string {
 	t.Helper()
 	dir, err := f.Machines[host].SSH().StagingDir(t.Context())

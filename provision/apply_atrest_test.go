@@ -53,8 +53,8 @@ func ring(names ...string) resource.Keyring {
 	return r
 }
 
-// applyWith applies all steps of the fleet with the given fake health checks. It also runs the
-// steps that the plan considers unchanged.
+// applyWith applies all steps of the fleet with the given fake health checks. It fails the test if
+// any step has nothing to change.
 func (f *testFleet) applyWith(t *testing.T, checks *fakeChecks) error {
 	t.Helper()
 	delta := f.survey(t)
@@ -117,7 +117,8 @@ func TestEncryptionStageIsRolledBack(t *testing.T) {
 	}
 	before := h.read(t, path)
 	stage := resource.EncryptionStage{EncryptionConfig: resource.EncryptionConfig{Path: encryptionFile, Keyring: ring("old", "new"), Before: ring("old"), Read: true}, Stage: "read"}
-	shown := resource.EncryptionConfig{Path: encryptionFile, Keyring: ring("new")} // this resource makes the plan read the file from the host
+	// This resource is never applied. It only makes a later plan read the file from the host.
+	shown := resource.EncryptionConfig{Path: encryptionFile, Keyring: ring("new")}
 
 	f.reconnect(t, fleet.Options{})
 	f.steps = nil

@@ -39,7 +39,7 @@ func appliedFleet(t *testing.T) *testFleet {
 	return f
 }
 
-// leave removes a host from the inventory and starts a new run.
+// The method leave removes a host from the inventory and starts a new run.
 func (f *testFleet) leave(t *testing.T, name string) {
 	t.Helper()
 	f.inventory.Hosts = f.inventory.Hosts[:1]
@@ -172,7 +172,8 @@ func TestHostRemovalIsBlocked(t *testing.T) {
 	}
 }
 
-// remember edits the record that the control-plane node keeps of the host "huashan".
+// The method remember edits the entry for the host "huashan" in the control-plane node's state
+// file.
 func (f *testFleet) remember(t *testing.T, edit func(*fact.HostRecord)) {
 	t.Helper()
 	h := f.hosts["shaolin"]

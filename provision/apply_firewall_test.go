@@ -13,7 +13,7 @@ import (
 func TestPolicyRulesAreRemoved(t *testing.T) {
 	f := newFleet(t, fleet.Options{Standalone: true}, "huashan")
 	h := f.hosts["huashan"]
-	h.program(t, "pgrep", `[ ! -e "$HOST/asked" ] && touch "$HOST/asked"`) // the process exits after the first check
+	h.program(t, "pgrep", `[ ! -e "$HOST/asked" ] && touch "$HOST/asked"`) // this fake pgrep finds the process only on its first call
 	h.program(t, "sleep", "")
 	h.program(t, "iptables-save", `cat <<'END'
 *filter

@@ -12,8 +12,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// rocky makes a host look like Rocky Linux. Its fake dnf logs the packages to install, and fails
-// for the package "gone".
+// The method rocky makes a host look like Rocky Linux. Its fake dnf logs the packages to install,
+// and fails for the package "gone".
 func (f *testFleet) rocky(t *testing.T, delta *plan.Delta, name, version string) {
 	t.Helper()
 	f.hosts[name].program(t, "dnf", `names=$*

@@ -15,8 +15,8 @@ import (
 	"github.com/kinstall/kinstall/provision/internal/hostapply"
 )
 
-// contents returns the mode and content of a host's files and directories, by path. It omits the
-// test's own files and in-memory files.
+// The method contents returns the mode and content of a host's files and directories, by path. It
+// omits /run and the test's own files.
 func (h *testHost) contents(t *testing.T) map[string]string {
 	t.Helper()
 	found := map[string]string{}
@@ -83,7 +83,8 @@ func customizedFleet(t *testing.T) (f *testFleet, before map[string]map[string]s
 	if _, err := e.Apply(t.Context(), f.survey(t)); err != nil {
 		t.Fatal(err)
 	}
-	for _, h := range f.hosts { // files that running services write
+	// Simulate the data files that running services write.
+	for _, h := range f.hosts {
 		for _, path := range []string{"/disk/wal", "/var/lib/data/object"} {
 			if err := os.WriteFile(h.path(path), []byte("data"), 0o600); err != nil {
 				t.Fatal(err)

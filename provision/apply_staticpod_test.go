@@ -68,7 +68,7 @@ func TestReplacePod(t *testing.T) {
 				}
 			}
 			journal := filepath.Join(dir, "journal")
-			// The old pod ends while the script waits for it.
+			// The fake sleep removes the cgroup, so the old pod ends while the script waits for it.
 			write("bin/sleep", "#!/bin/sh\nrmdir "+cgroup+" && echo gone >>"+journal+"\n", 0o755)
 			write("bin/mv", `#!/bin/sh
 case $3 in */.kinstall.*) echo restored ;; *) echo taken ;; esac >>`+journal+`

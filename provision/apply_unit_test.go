@@ -107,7 +107,7 @@ func TestStateIsWrittenRightAfterARestart(t *testing.T) {
 		switch {
 		case strings.Contains(script, "/proc/sys/net/test"):
 			known = h.stateFile(t).Resources["unit:member.service"] != nil
-			return 1, true // last step: nothing more to record
+			return 1, true // fail the last step, so that it causes no further state write
 		case strings.Contains(script, fact.StatePath):
 			written++
 		}
@@ -184,7 +184,8 @@ case "$*" in *' -C '*) exit 1 ;; *show*) printf '10.244.1.0/24 via 10.0.0.2%s\n'
 exit 0
 `)
 			}
-			// Skip the commands that begin the rollback session, which other tests cover.
+			// kinstall first starts a rollback timer with systemd-run. This fake discards the
+			// commands that were logged up to that point, because other tests cover them.
 			h.program(t, "systemd-run", `rm -f "$HOST/commands"`)
 			f.step("shaolin", c.resource)
 			f.mustApply(t, f.everything(t))
@@ -199,9 +200,9 @@ exit 0
 	}
 }
 
-// A new load balancer starts while the old load balancer still runs, if they can share the port.
-// Otherwise the old load balancer stops first. It is restarted if the new load balancer does not
-// start.
+// A new load balancer starts while the old one still runs, if they can share the port. Otherwise
+// the old load balancer stops first. If the new load balancer does not start, the old one is
+// restarted.
 func TestReplace(t *testing.T) {
 	for _, c := range []struct {
 		name  string

@@ -55,7 +55,8 @@ func (h backedUp) file(name, text string) {
 	}
 }
 
-// leads sets the ID of the leader and the database size, in KiB, that the fake etcdctl reports.
+// The method leads sets the leader's ID and the database size, in KiB, that the fake etcdctl
+// reports. The host's own member ID is 7.
 func (h backedUp) leads(leader string, size int) {
 	h.program("etcdctl", fmt.Sprintf(`#!/bin/sh
 if [ "$1" = endpoint ]; then
@@ -71,8 +72,8 @@ esac
 `, size*1024, leader, h.dir))
 }
 
-// snapshot sets the content of the snapshot that etcd serves. The checksum is valid only if content
-// is "database".
+// The method snapshot sets the content of the snapshot that etcd serves. The checksum is valid only
+// if content is "database".
 func (h backedUp) snapshot(content string, revision int) {
 	h.t.Helper()
 	sum := sha256.Sum256([]byte("database"))
@@ -171,7 +172,7 @@ func TestBackupThatFailsRemovesNothing(t *testing.T) {
 	}
 }
 
-// take runs a backup at the given revision and expects success.
+// The method take runs a backup at the given revision and expects success.
 func (h backedUp) take(revision int, args ...string) {
 	h.t.Helper()
 	h.snapshot("database", revision)

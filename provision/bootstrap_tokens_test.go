@@ -88,8 +88,8 @@ func TestManyWorkersJoin(t *testing.T) {
 	made := &countedTokens{}
 	executor := f.executor()
 	executor.tokens = made
-	// Simulate the kubelets. Each one checks its bootstrap token before kinstall removes the token
-	// from the host.
+	// Simulate the kubelets. Each one waits until it is started and has its bootstrap kubeconfig.
+	// It then checks that file's mode and installs its certificate.
 	stop := make(chan struct{})
 	var kubelets sync.WaitGroup
 	for _, name := range names {
@@ -144,7 +144,7 @@ func TestManyWorkersJoin(t *testing.T) {
 	}
 }
 
-// If the token can't be created, the step fails with the reason and blocks its dependents.
+// If the token can't be created, the step fails with the reason and writes no bootstrap kubeconfig.
 func TestNoToken(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]

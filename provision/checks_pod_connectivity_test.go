@@ -99,8 +99,8 @@ func TestReachable(t *testing.T) {
 	}
 }
 
-// The wait for the new routing daemon's routes does not count routes that another pod network
-// installed.
+// kinstall waits until the new routing daemon has learned its routes. Routes that another pod
+// network installed do not count.
 func TestRoutesLearned(t *testing.T) {
 	f, gates := podNetwork(t, "emei", "huashan")
 	gates.delta.Plan.Inventory.Network = inventory.Network{Kind: inventory.NetworkBird}

@@ -9,7 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// After a rollback, only the checks that passed before the change must pass.
+// After a rollback, a health check is required only if it passed before the change. The check that
+// the process is running is always required.
 func TestChecksOfARollback(t *testing.T) {
 	runs := resource.Check{Kind: resource.CheckProcess, Process: resource.Process{Host: "emei", Unit: "nginx.service"}}
 	held, newPort := resource.Check{Kind: resource.CheckHealthz, URL: "http://127.0.0.1:1/"}, resource.Check{Kind: resource.CheckEndpoint, Host: "emei"}

@@ -39,8 +39,8 @@ func TestStaticPodsAreAdopted(t *testing.T) {
 	}
 }
 
-// While a new certificate chain is rolled out, nodes that are not updated yet may serve the old
-// chain.
+// An API server must serve the certificate chain that was last written to its host. During the
+// rollout of a new chain, that can still be the old chain.
 func TestAPIServersMayServeEitherChain(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	issue := func(name string) (*x509.Certificate, []byte) {

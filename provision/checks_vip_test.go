@@ -80,7 +80,7 @@ func TestVIPWithoutAHost(t *testing.T) {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}
-	// Two hosts that hold the VIP are an error.
+	// The check fails if two hosts hold the VIP.
 	set("wudang", "address", true)
 	set("emei", "address", true)
 	e.delta.Unreachable = nil

@@ -30,8 +30,9 @@ func secretOf(name string) ([]byte, error) {
 	return []byte(name + strings.Repeat(".", 32-len(name))), nil
 }
 
-// The rendered file is a valid EncryptionConfiguration with the keys in order. Its comment line can
-// be parsed back, and contains only fingerprints of secrets.
+// The rendered file is a valid EncryptionConfiguration with the keys in order. A comment line in
+// the file lists the keys. ParseKeyring can read that line, which has the fingerprints of the
+// secrets but not the secrets themselves.
 func TestKeyringRenders(t *testing.T) {
 	ring := resource.Keyring{"secrets": {boxKey, cbcKey, plugin, inTheClear}, "configmaps": {cbcKey, inTheClear}}
 	text, err := ring.Render(secretOf)

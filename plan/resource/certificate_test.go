@@ -22,7 +22,7 @@ import (
 
 const day = 24 * time.Hour
 
-// now is the host's clock in these tests.
+// The function now returns the time on the host's clock in these tests.
 func now() time.Time { return time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC) }
 
 type testCA struct {
@@ -67,8 +67,8 @@ func (a *testCA) renew(t *testing.T, end time.Time) {
 	a.pem = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
-// issue signs a certificate that matches the test's specification. The optional function can modify
-// the template before it is signed.
+// The method issue signs a certificate that matches the resource in TestCertificateDiff. If edit is
+// not nil, it modifies the template before signing.
 func (a testCA) issue(t *testing.T, edit func(*x509.Certificate)) string {
 	t.Helper()
 	template := &x509.Certificate{

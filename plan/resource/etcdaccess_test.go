@@ -94,8 +94,8 @@ func TestEtcdAccessDiff(t *testing.T) {
 	}
 }
 
-// If an apply is killed after any number of requests to etcd, no client is locked out. The next
-// apply sends the remaining requests.
+// If an apply is killed after any number of requests to etcd, kinstall does not lose its own
+// access. The next apply sends the remaining requests.
 func TestEtcdAccessInterrupted(t *testing.T) {
 	wanted := wantedAccess()
 	starts := map[string]fact.EtcdAccess{"an etcd of before": {}, "a stranger": asWanted(), "a lost role": asWanted()}

@@ -7,8 +7,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// The observed firewalld state is compared with the desired zone. Sources that belong to other
-// zones are excluded.
+// Diff compares the observed firewalld state with the desired zone. It ignores a source address
+// that already belongs to one of the user's zones.
 func TestFirewalldZoneDiff(t *testing.T) {
 	z := resource.FirewalldZone{Sources: []string{"10.0.0.1", "10.0.0.2"}}
 	says := func(lines ...string) map[fact.Key]any {

@@ -38,8 +38,8 @@ func TestEtcdListDiffers(t *testing.T) {
 	}
 }
 
-// Adding, promoting or removing an etcd member is compared with etcd's current member list. The
-// step is a no-op if an earlier apply has already made the change.
+// A step that adds, promotes or removes an etcd member checks etcd's current member list. The step
+// is a no-op if an earlier apply has already made the change.
 func TestEtcdMemberChanges(t *testing.T) {
 	peer := []string{"https://10.0.0.1:2380"}
 	entry := resource.EtcdEntry{Name: "emei", PeerURLs: peer, Replaces: 7}

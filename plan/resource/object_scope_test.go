@@ -10,8 +10,8 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 )
 
-// The test compares ClusterScoped with client-go. A Kubernetes kind is cluster-scoped if its client
-// there takes no namespace argument.
+// The test compares the list clusterScoped with client-go. A Kubernetes kind is cluster-scoped if
+// client-go creates its client without a namespace argument.
 func TestClusterScoped(t *testing.T) {
 	known := slices.Clone(clusterScoped)
 	groups := reflect.TypeFor[kubernetes.Interface]()
@@ -37,7 +37,8 @@ func TestClusterScoped(t *testing.T) {
 			known = slices.DeleteFunc(known, func(k string) bool { return k == kind })
 		}
 	}
-	if want := []string{"apiextensions.k8s.io/CustomResourceDefinition", "apiregistration.k8s.io/APIService"}; !slices.Equal(known, want) { // the clients for these two kinds are not in kubernetes.Interface
+	// Only these two kinds may remain, because kubernetes.Interface has no clients for them.
+	if want := []string{"apiextensions.k8s.io/CustomResourceDefinition", "apiregistration.k8s.io/APIService"}; !slices.Equal(known, want) {
 		t.Errorf("not among Kubernetes' kinds: %v", known)
 	}
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// host returns a fact set with the given state records and answers.
+// The function host returns the facts of a host with the given state file entries and query
+// answers.
 func host(records map[string]*fact.Record, answers map[fact.Key]any) fact.Set {
 	facts := fact.NewSet(fact.Host{State: fact.State{Resources: records}})
 	for key, answer := range answers {
@@ -24,8 +25,8 @@ func host(records map[string]*fact.Record, answers map[fact.Key]any) fact.Set {
 func file(path string) fact.Key { return fact.Key{Kind: fact.KindFile, Name: path} }
 func unit(name string) fact.Key { return fact.Key{Kind: fact.KindUnit, Name: name} }
 
-// found returns the answer to a file query for a file that belongs to root and has the given
-// content and mode.
+// The function found returns the facts of an existing file that root owns, with the given content
+// and mode.
 func found(content string, mode uint32) fact.File {
 	return fact.File{Exists: true, Type: "file", Mode: mode, Owner: "root", Group: "root", SHA256: sha(content), Content: []byte(content), HasContent: true}
 }

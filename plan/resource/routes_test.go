@@ -132,8 +132,9 @@ func TestManyStaticRoutes(t *testing.T) {
 	}
 }
 
-// A host gets no route to its own subnet. The query passes that route as an argument, so that the
-// host's digest can still match the digest of the shared table.
+// A host gets no route to its own subnet, so its routes differ from the table that all hosts share.
+// The query therefore passes the omitted route as an argument. The host adds that route when it
+// computes the digest of its routes, so that the digest can match the table's digest.
 func TestHostGetsNoRouteToItself(t *testing.T) {
 	r := resource.StaticRoutes{Table: tableOf(3), Own: []string{"10.0.0.1"}}
 	var got []string

@@ -20,8 +20,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// thousands returns the expected result of Misfits for a CSR with 2,000 wrong names. Only the first
-// ten names are listed, and each is truncated.
+// The function thousands returns the expected result of Misfits for a CSR with 2,000 wrong names.
+// Only the first ten names are listed, and each is truncated.
 func thousands() []string {
 	var all []string
 	for i := range 10 {

@@ -8,7 +8,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Units that turn swap on appear in the plan until they are disabled or blocked.
+// The plan lists the systemd units that turn swap on. It omits the .swap units if the drop-in that
+// blocks them already exists.
 func TestSwapUnits(t *testing.T) {
 	for _, tt := range []struct {
 		name   string

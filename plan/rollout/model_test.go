@@ -8,8 +8,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// world simulates the services that a Machine updates. It executes the Machine's commands, and
-// tracks enough state to check the guarantees in the package comment.
+// The type world simulates the services that a Machine updates. It executes the Machine's commands,
+// and tracks enough state to check the guarantees in the package comment.
 type world struct {
 	t       *rapid.T
 	m       *Machine
@@ -89,8 +89,8 @@ func TestRolloutGuarantees(t *testing.T) {
 	})
 }
 
-// program returns the name of the component that a member runs. All members of one component share
-// one canary, even across groups.
+// The method program returns the name of the component that a member runs. All members of one
+// component share one canary, even across groups.
 func (w *world) program(one *modelled) string {
 	if p := w.groups[one.Group].Program; p != "" {
 		return p
@@ -98,7 +98,7 @@ func (w *world) program(one *modelled) string {
 	return one.Group
 }
 
-// answer executes one outstanding command, with a random outcome.
+// The method answer executes one outstanding command, with a random outcome.
 func (w *world) answer() {
 	i := rapid.IntRange(0, len(w.outstanding)-1).Draw(w.t, "command")
 	c := w.outstanding[i]
@@ -131,8 +131,8 @@ func (w *world) answer() {
 	w.take(w.m.Step(e))
 }
 
-// take checks that the Machine's commands violate no guarantee in the package comment. It queues
-// the commands that need a response.
+// The method take checks that the Machine's commands violate no guarantee in the package comment.
+// It queues the commands that need a response.
 func (w *world) take(commands []Command) {
 	for _, c := range commands {
 		one := w.members[c.Member]
@@ -181,7 +181,7 @@ func (w *world) take(commands []Command) {
 	w.batches()
 }
 
-// begins checks that a member is allowed to start.
+// The method begins fails the test if the update of a member is not allowed to start now.
 func (w *world) begins(one *modelled) {
 	switch {
 	case !one.ready:
@@ -201,8 +201,9 @@ func (w *world) begins(one *modelled) {
 	}
 }
 
-// batches fails the test if more running members are being updated at the same time than their
-// group allows, or if a component has more than one canary.
+// The method batches fails the test if too many running members are being updated at the same time.
+// The limit is AtOnce for each group. For a component, the limit is one until its first member has
+// been updated successfully.
 func (w *world) batches() {
 	under, canaries := map[string]int{}, map[string]int{}
 	for _, c := range w.outstanding {

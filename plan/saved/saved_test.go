@@ -34,7 +34,7 @@ func sources(files ...string) []saved.Source {
 	return all
 }
 
-// taken saves a plan and reads it back, as a later run would.
+// The function taken saves a plan and reads it back, as a later run would.
 func taken(t *testing.T, d *plan.Delta, from []saved.Source) saved.Plan {
 	t.Helper()
 	p, err := saved.New("1.0", "lab.hcl", saved.Options{}, from, d, salt)

@@ -25,8 +25,8 @@ const day = 24 * time.Hour
 
 var now = time.Date(2026, 12, 21, 9, 26, 53, 0, time.UTC)
 
-// world is a fake cluster: three control-plane nodes, two load balancers with a virtual IP, and a
-// worker. It is healthy until a test case changes it.
+// The type world is a fake cluster with control-plane nodes, workers, and two load balancers with a
+// virtual IP. It is healthy until a test case changes it.
 type world struct {
 	t        *testing.T
 	plan     *plan.Plan
@@ -94,12 +94,12 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-// began sets the time at which a host became an etcd member.
+// The method began sets the time at which a host became an etcd member.
 func (w *world) began(host string, since time.Time) {
 	w.put(host, fact.KindFile, "/etc/etcd/bootstrap.env", fact.File{Exists: true, Type: "file", MTime: since})
 }
 
-// backup sets the time of a host's newest backup. The zero time means no backup.
+// The method backup sets the time of a host's newest backup. The zero time means no backup.
 func (w *world) backup(host string, taken time.Time) {
 	var lines []string
 	if !taken.IsZero() {
@@ -108,7 +108,8 @@ func (w *world) backup(host string, taken time.Time) {
 	w.put(host, fact.KindCondition, "backups", lines)
 }
 
-// sign issues a certificate from the world's CA, or self-signs it if there is no CA yet.
+// The method sign issues a certificate from the world's CA. If there is no CA yet, the certificate
+// is self-signed and becomes the CA.
 func (w *world) sign(template *x509.Certificate) []byte {
 	w.t.Helper()
 	template.SerialNumber, template.NotBefore = big.NewInt(1), now.Add(-365*day)
@@ -170,7 +171,7 @@ func (w *world) file(host, path string, own resource.Ownership, content []byte) 
 	w.put(host, fact.KindFile, path, fact.File{Exists: true, Type: "file", Mode: own.Mode, Owner: "root", Group: "root", SHA256: resource.SHA256(content), Content: content, HasContent: true})
 }
 
-// certificate stores a certificate with the given expiry time on a host.
+// The method certificate stores a certificate with the given expiry time on a host.
 func (w *world) certificate(host string, c resource.Certificate, end time.Time) {
 	content := w.sign(&x509.Certificate{Subject: pkix.Name{CommonName: c.CommonName}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}, NotAfter: end})
 	w.file(host, c.Path, c.Own(), content)
@@ -190,7 +191,7 @@ func (w *world) apiServerCertificate(host string) resource.Certificate {
 	return resource.Certificate{}
 }
 
-// host calls a function that modifies the state that the named host reports.
+// The method host lets a callback modify the observed state of the named host.
 func (w *world) host(name string, change func(*plan.Observation)) {
 	o := w.observed.Hosts[name]
 	o.Facts.Host.DiskUsed, o.Facts.Host.DiskFree = maps.Clone(o.Facts.Host.DiskUsed), maps.Clone(o.Facts.Host.DiskFree)

@@ -40,7 +40,7 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// read returns an add-on's first manifest, or the reason why it is rejected.
+// The function read returns an add-on's first manifest, or the reason why the manifest is rejected.
 func read(t *testing.T, a inventory.Addon, fetch Fetch) string {
 	t.Helper()
 	a.Name = "north"

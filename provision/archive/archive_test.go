@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// database returns a fake etcd snapshot: a bbolt magic number, filler and a checksum.
+// The function database returns a fake etcd snapshot: a bbolt magic number, filler and a checksum.
 func database(size int) []byte {
 	content := bytes.Repeat([]byte("0123456789abcdef"), size/16)
 	copy(content[16:], []byte{0xed, 0xda, 0x0c, 0xed})
@@ -134,7 +134,8 @@ func TestRefused(t *testing.T) {
 			var refusal *Error
 			if !errors.As(err, &refusal) || !strings.HasPrefix(refusal.Problem, test.says) || refusal.Hint() == "" {
 				t.Errorf("%v, want %s", err, test.says)
-			} else if test.says == "is truncated" && refusal.Problem != test.says { // require an exact match, because another message also starts with "is truncated"
+				// Require an exact match, because another message also starts with "is truncated".
+			} else if test.says == "is truncated" && refusal.Problem != test.says {
 				t.Errorf("%v, want exactly %s", err, test.says)
 			}
 		})

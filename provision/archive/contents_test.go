@@ -79,7 +79,9 @@ func snapshotWith(t *testing.T, revisions ...*mvccpb.KeyValue) []byte {
 	inline := append(make([]byte, bucketHeaderSize), boltLeaf(boltEntry{0, []byte("clusterVersion"), []byte("3.6.0")})...)
 	keys := le.AppendUint64(le.AppendUint64(nil, add(branch)), 0)
 	roots := []uint64{add(boltLeaf()), add(boltLeaf(boltEntry{bucketElement, []byte("cluster"), inline}, boltEntry{bucketElement, []byte("key"), keys}))}
-	for i, root := range roots { // the first meta page is outdated
+	// Write both bbolt meta pages. The first is outdated and points to an empty root, so the reader
+	// must choose the second.
+	for i, root := range roots {
 		meta := file[i*testPageSize+pageHeaderSize:]
 		le.PutUint32(meta, boltMagic)
 		le.PutUint32(meta[4:], boltVersion)
@@ -112,7 +114,8 @@ func (testKeys) Bytes(string, resource.Part) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: []byte("current")}), nil
 }
 
-// stored encodes and encrypts an object with the API server's own code.
+// The function stored returns an object as the API server would store it in etcd. It encodes and
+// encrypts the object with the API server's own code.
 func stored(t *testing.T, path string, object interface{ Marshal() ([]byte, error) }, key resource.StorageKey, secret []byte) *mvccpb.KeyValue {
 	t.Helper()
 	raw, err := object.Marshal()
@@ -194,7 +197,8 @@ func TestContents(t *testing.T) {
 // `restore -from` computes the checksum from whatever data is on a member's disk.
 func TestContentsOfDamagedDatabase(t *testing.T) {
 	file := snapshotWith(t, stored(t, "secrets/a/b", &corev1.Secret{}, resource.InTheClear(), nil))
-	for at := range file { // must not panic
+	// Corrupt each byte, one at a time. The reader must not panic.
+	for at := range file {
 		damaged := bytes.Clone(file)
 		damaged[at] ^= 0xff
 		s := scanner{keys: testKeys{}, objects: map[string]object{}}

@@ -21,7 +21,7 @@ import (
 
 const kubernetes = "1.36.3"
 
-// rendered returns the objects of an add-on's chart, by kind and name.
+// The function rendered returns the objects of an add-on's chart, by kind and name.
 func rendered(t *testing.T, a *inventory.Addon) (names []string, objects map[string]string) {
 	t.Helper()
 	manifest, err := Render(a, a.Chart, kubernetes)

@@ -59,7 +59,7 @@ func (a *testCA) write(t *testing.T, name string, data []byte) {
 	}
 }
 
-// issue returns a PEM certificate and key for the given DNS names and IP addresses.
+// The method issue returns a PEM certificate and key for the given DNS names and IP addresses.
 func (a *testCA) issue(t *testing.T, subject pkix.Name, sans ...string) (certPEM, keyPEM []byte) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

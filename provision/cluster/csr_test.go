@@ -97,8 +97,8 @@ func TestRequests(t *testing.T) {
 			t.Errorf("%s: %v, %v", name, done, err)
 		}
 	}
-	// If a CSR was replaced by another with the same name after the check, the new CSR is neither
-	// approved nor denied.
+	// The CSR "replaced" got a new UID after it was listed, so it is a different CSR with the same
+	// name. Decide must neither approve nor deny it.
 	if found := server.requests["replaced"].Status.Conditions; len(found) > 0 {
 		t.Errorf("another request of that name: %+v", found)
 	}

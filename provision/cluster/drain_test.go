@@ -105,7 +105,8 @@ func (s *podServer) evict(w http.ResponseWriter, r *http.Request, body []byte) {
 	respond(w, http.StatusCreated, metav1.Status{Status: "Success"})
 }
 
-// pod returns a pod on the node, owned by a controller of the given kind, or by none for "".
+// The function pod returns a running pod that is owned by a controller of the given kind. If the
+// kind is "", the pod has no controller.
 func pod(name, controller string, edit ...func(*corev1.Pod)) corev1.Pod {
 	p := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: types.UID("uid of " + name)}, Status: corev1.PodStatus{Phase: corev1.PodRunning}}
 	if controller != "" {
@@ -118,7 +119,7 @@ func pod(name, controller string, edit ...func(*corev1.Pod)) corev1.Pod {
 	return p
 }
 
-// budget returns the status with which a disruption budget refuses an eviction.
+// The function budget returns the error response for an eviction that a disruption budget forbids.
 func budget(message string) *metav1.Status {
 	return &metav1.Status{TypeMeta: metav1.TypeMeta{Kind: "Status", APIVersion: "v1"}, Status: "Failure", Reason: metav1.StatusReasonTooManyRequests, Code: http.StatusTooManyRequests,
 		Message: "Cannot evict pod as it would violate the pod's disruption budget.",
@@ -144,7 +145,7 @@ func TestDrain(t *testing.T) {
 	api := &podServer{pods: []corev1.Pod{
 		pod("web-1", "ReplicaSet"),
 		pod("store-0", "StatefulSet", func(p *corev1.Pod) { p.Namespace = "data" }),
-		pod("agent", "ReplicaSet", tolerant), // its controller recreates it under another name
+		pod("agent", "ReplicaSet", tolerant), // onList below adds its replacement, "agent-2"
 		pod("flannel", "DaemonSet"),
 		pod("kube-apiserver-emei", "Node", func(p *corev1.Pod) { p.Annotations = map[string]string{corev1.MirrorPodAnnotationKey: "x"} }),
 		pod("job", "Job", func(p *corev1.Pod) { p.Status.Phase = corev1.PodSucceeded }),
@@ -342,7 +343,8 @@ func TestObserveEvictedPods(t *testing.T) {
 	if got := look(false); got != nil {
 		t.Errorf("without being asked: %v", got)
 	}
-	api.node.Spec.Unschedulable = true // on a cordoned node, the pod "agent" is omitted because it tolerates the cordon
+	// On a cordoned node, the pod "agent" is omitted because it tolerates the cordon.
+	api.node.Spec.Unschedulable = true
 	if diff := cmp.Diff([]fact.NodePod{byHand, web}, look(true)); diff != "" {
 		t.Errorf("cordoned (-want +got):\n%s", diff)
 	}
@@ -433,10 +435,15 @@ func TestApplyNodeSchedules(t *testing.T) {
 		{resource.Cordoned, func() {}, true, "state"},
 		{resource.Drained, func() {}, true, "state"},
 		{resource.Active, func() {}, false, ""},
-		{resource.Active, func() { api.node.Spec.Unschedulable = true }, true, ""},                             // cordoned by someone else
-		{resource.Drained, func() {}, true, ""},                                                                // kinstall does not take over that cordon
-		{resource.Active, func() { api.node.Annotations[resource.CordonAnnotation] = "turn" }, false, ""},      // left by a run that died
-		{resource.Active, func() { api.node.Annotations[resource.CordonAnnotation] = "departure" }, false, ""}, // someone has removed the cordon
+		// Someone else cordons the node. kinstall keeps that cordon.
+		{resource.Active, func() { api.node.Spec.Unschedulable = true }, true, ""},
+		// The inventory now wants a cordon too, but kinstall does not mark the cordon as its own.
+		{resource.Drained, func() {}, true, ""},
+		// An interrupted rolling update left its cordon behind. kinstall removes that cordon.
+		{resource.Active, func() { api.node.Annotations[resource.CordonAnnotation] = "turn" }, false, ""},
+		// Someone removed a cordon of kinstall's but left the annotation. kinstall removes the
+		// annotation.
+		{resource.Active, func() { api.node.Annotations[resource.CordonAnnotation] = "departure" }, false, ""},
 	}
 	for i, s := range steps {
 		s.edit()

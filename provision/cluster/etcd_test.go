@@ -156,8 +156,8 @@ func TestEtcdUnreachable(t *testing.T) {
 	}
 }
 
-// binary returns the path of the program that an environment variable names. It skips the test if
-// the variable is unset.
+// The function binary returns the path of the program that an environment variable names. It skips
+// the test if the variable is unset.
 func binary(t *testing.T, variable string) string {
 	t.Helper()
 	path := os.Getenv(variable)
@@ -271,7 +271,7 @@ func TestRealEtcd(t *testing.T) {
 		t.Errorf("two members of three: %v, %v", health.Problems(), err)
 	}
 
-	// Raise an alarm on a member.
+	// The health check must write nothing to etcd, so the raft index must not change.
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{members[0].ClientURL}, TLS: tlsConfig, Logger: zap.NewNop()})
 	if err != nil {
 		t.Fatal(err)
@@ -290,7 +290,7 @@ func TestRealEtcd(t *testing.T) {
 	}
 
 	stops[1]()
-	// Key operations use the remaining members.
+	// Key operations must fall back to the other members if the first member in the list is down.
 	keysOfNetwork(ctx, t, []Member{members[1], members[0], members[2]}, tlsConfig)
 	health, err = EtcdHealth(ctx, members, tlsConfig)
 	if err != nil || health.Healthy() || health.count() == 3 || !strings.Contains(health.Problems()[0], "refused") {

@@ -99,7 +99,8 @@ func TestRealEtcdAccess(t *testing.T) {
 	gateway(ctx, t, url, as("flannel"))
 	comesAndGoes(ctx, t, etcd, ca, members[0], peer, own, as("flannel"))
 
-	// Drift: an unknown user with full access, and a role with too many permissions.
+	// Simulate drift by adding an unknown user with full access, and by giving a role too many
+	// permissions.
 	root := client("kinstall")
 	for _, do := range []func() error{
 		func() error {
@@ -140,7 +141,7 @@ func TestRealEtcdAccess(t *testing.T) {
 	}
 }
 
-// opens checks the etcd permissions of each certificate.
+// The function opens checks which etcd operations each client certificate may perform.
 func opens(ctx context.Context, t *testing.T, client func(string) *clientv3.Client) {
 	t.Helper()
 	get := func(key string, options ...clientv3.OpOption) func(*clientv3.Client) error {
@@ -228,9 +229,10 @@ func opens(ctx context.Context, t *testing.T, client func(string) *clientv3.Clie
 	}
 }
 
-// gateway checks that etcd's HTTP gateway can't be used to bypass roles. The gateway connects to
-// etcd with the member's own certificate, so etcd must reject any gateway client whose certificate
-// has a common name. Requests are sent with and without the header that identifies the gateway.
+// The function gateway checks that etcd's HTTP gateway can't be used to bypass roles. The gateway
+// connects to etcd with the member's own certificate, so etcd must reject any gateway client whose
+// certificate has a common name. etcd recognizes gateway requests by their Accept header, so the
+// test sends requests with and without that header.
 func gateway(ctx context.Context, t *testing.T, url string, config *tls.Config) {
 	t.Helper()
 	web := &http.Client{Transport: &http.Transport{TLSClientConfig: config}}
@@ -252,8 +254,8 @@ func gateway(ctx context.Context, t *testing.T, url string, config *tls.Config) 
 	}
 }
 
-// busy sends continuous requests to etcd, like an API server. The returned function stops the
-// requests, and returns their number and their errors.
+// The function busy sends continuous requests to etcd, like an API server. The returned function
+// stops the requests, and returns their number and their errors.
 func busy(ctx context.Context, t *testing.T, c *clientv3.Client) func() (int, []error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)

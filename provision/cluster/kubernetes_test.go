@@ -43,10 +43,11 @@ func serve(t *testing.T, ca *testCA, handler http.Handler, sans ...string) Serve
 	return Server{Name: "shaolin", Address: server.Listener.Addr().String(), Dial: direct}
 }
 
-// gone returns a Server that refuses connections.
+// The function gone returns a Server that refuses connections.
 func gone(name string) Server {
 	return Server{Name: name, Address: "10.0.0.1:6443", Dial: func(context.Context, string, string) (net.Conn, error) {
-		return nil, errors.New(name + ": open tunnel to 10.0.0.1:6443: connection failed: Connection refused") // the same text as the error of package ssh
+		// This text imitates the error that package ssh returns.
+		return nil, errors.New(name + ": open tunnel to 10.0.0.1:6443: connection failed: Connection refused")
 	}}
 }
 
@@ -374,7 +375,8 @@ type configMap struct {
 	mu      sync.Mutex
 	data    map[string]string // nil if the ConfigMap does not exist
 	version int
-	// The between callback runs once, just before a real apply, to simulate a concurrent change.
+	// The callback "between" simulates a concurrent change. It runs once, just before an apply that
+	// is not a dry run.
 	between func(*configMap)
 	applied int
 }
@@ -578,8 +580,8 @@ func TestInstanceReady(t *testing.T) {
 	}
 }
 
-// If the API server rejects one object, Observe stores the error in that object's facts and still
-// observes the other objects.
+// If the API server rejects an object, Observe does not fail. It stores the error in that object's
+// facts.
 func TestObserveRefusedObject(t *testing.T) {
 	ca := newTestCA(t)
 	api := http.NewServeMux()
