@@ -15,7 +15,8 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// nginxTest is a fake that reads all files in a directory, logs them, and rejects a line "bad".
+// nginxTest is a fake "nginx -t". It records the content of all configuration files, and fails if
+// they contain the line "bad".
 const nginxTest = `cat >"$HOST/input"
 echo "$*" >>"$HOST/asked"
 cat "$HOST"/etc/conf.d/*.conf >"$HOST/seen"

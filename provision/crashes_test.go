@@ -47,16 +47,22 @@ func TestBackOffCounts(t *testing.T) {
 		at     time.Duration
 		status processStatus
 	}{
-		{0, processStatus{pod: "a", crashes: 0}},                                 // not started yet
-		{5 * time.Second, processStatus{pod: "a", crashes: 0}},                   // slow to start
-		{6 * time.Second, processStatus{pod: "a", crashes: 1}},                   // restarted, or about to be
-		{8 * time.Second, processStatus{pod: "a", crashes: 1}},                   //
-		{8500 * time.Millisecond, processStatus{pod: "a", crashes: 1}},           //
-		{9 * time.Second, processStatus{pod: "a", crashes: 1}},                   // in back-off
-		{10 * time.Second, processStatus{pod: "a", crashes: 1, identity: "a 1"}}, // runs
-		{11 * time.Second, processStatus{pod: "a", crashes: 1}},                  //
-		{13 * time.Second, processStatus{pod: "b", crashes: 1}},                  // another pod
-		{15 * time.Second, processStatus{pod: "b", crashes: 1}},                  //
+		// A pod that was never restarted is only slow to start, so no crash is added.
+		{0, processStatus{pod: "a", crashes: 0}},
+		{5 * time.Second, processStatus{pod: "a", crashes: 0}},
+		// The pod was restarted once and is down. No crash is added during its first 3 seconds
+		// down.
+		{6 * time.Second, processStatus{pod: "a", crashes: 1}},
+		{8 * time.Second, processStatus{pod: "a", crashes: 1}},
+		{8500 * time.Millisecond, processStatus{pod: "a", crashes: 1}},
+		// The pod has now been down for 3 seconds, so it counts as having crashed again.
+		{9 * time.Second, processStatus{pod: "a", crashes: 1}},
+		// The pod is running, which resets the measured downtime.
+		{10 * time.Second, processStatus{pod: "a", crashes: 1, identity: "a 1"}},
+		{11 * time.Second, processStatus{pod: "a", crashes: 1}},
+		// A new pod replaces the old one, which also resets the measured downtime.
+		{13 * time.Second, processStatus{pod: "b", crashes: 1}},
+		{15 * time.Second, processStatus{pod: "b", crashes: 1}},
 	} {
 		statuses := map[resource.Process]processStatus{p: look.status, unit: {crashes: 1}}
 		counted := b.counts(statuses, begin.Add(look.at))
@@ -87,7 +93,9 @@ func TestCrashesBeforeVerification(t *testing.T) {
 	}{
 		{"it runs on", runs(2), runs(2), false},
 		{"it crashed once more", runs(2), runs(3), true},
-		{"it waits to be started again", waits(3), waits(3 + 1), false}, // the extra crash is the one that backOff adds, and not a new crash
+		// The count rises only because backOff adds the crash that had already happened. The check
+		// must not treat that as a new crash.
+		{"it waits to be started again", waits(3), waits(3 + 1), false},
 		{"it was started again, and crashed", waits(3), waits(4 + 1), true},
 		{"it never crashed", map[resource.Process]processStatus{p: {pod: "a", identity: "a 1"}}, runs(1), false},
 	} {

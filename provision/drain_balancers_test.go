@@ -18,7 +18,7 @@ func TestReloadWaitsForOldProcesses(t *testing.T) {
 	if err != nil {
 		t.Skip("needs bash, to give a process another name")
 	}
-	// A main process with two children, one of which looks like an nginx worker.
+	// Start a main process with two children, one of which looks like an nginx worker.
 	main := exec.Command(bash, "-c", `bash -c 'exec -a "nginx: worker process" sleep 300' & worker=$!
 sleep 300 & other=$!
 echo $worker $other

@@ -14,7 +14,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// fakeNodes implements nodes and records the calls.
+// fakeNodes is a fake for cordoning and draining nodes. It records the calls.
 type fakeNodes struct {
 	checks *fakeChecks                                  // records the calls
 	theirs bool                                         // someone else has cordoned the nodes
@@ -79,7 +79,8 @@ func TestRollingUpdateDrainsTheNode(t *testing.T) {
 		{name: "unhealthy and rolled back", works: []error{broken, nil},
 			want:    []string{"before kubelet-workers", "cordon huashan for a turn", "drain huashan", "after kubelet-workers", "after kubelet-workers", "uncordon huashan from a turn"},
 			touched: 1},
-		{name: "the rollback fails", works: []error{broken, broken}, // stays cordoned, because pods can't run there
+		// The node stays cordoned after a failed rollback, because pods can't run there.
+		{name: "the rollback fails", works: []error{broken, broken},
 			want:    []string{"before kubelet-workers", "cordon huashan for a turn", "drain huashan", "after kubelet-workers", "after kubelet-workers"},
 			touched: 1},
 		{name: "a budget forbids it", drains: forbidden,
@@ -191,7 +192,7 @@ func TestSkippedNodeIsUncordoned(t *testing.T) {
 		}
 		select {
 		case <-failed:
-			return nil // rolled back
+			return nil // the health check after the rollback passes
 		default:
 			close(failed)
 			return errors.New("no answer")

@@ -20,17 +20,17 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// named returns a dummy resource with the given name, for tests that only check when a step runs.
-// Steps for this resource are never batched.
+// The function named returns a dummy resource with the given name, for tests that only check when a
+// step runs. Steps for this resource are never batched.
 func named(name string) resource.PodMTU { return resource.PodMTU{Bridge: "/test/" + name} }
 
 // fakeHosts are hosts whose scripts are simulated by the test.
 type fakeHosts struct {
 	mu    sync.Mutex
-	order []string // the named steps, in start order
+	order []string // names of the steps, in the order in which they started
 
 	fail  map[string]string        // error output of the steps that fail
-	hold  map[string]chan struct{} // steps that wait
+	hold  map[string]chan struct{} // a step listed here waits until its channel is closed
 	free  []func()                 // releases the blocked steps
 	began map[string]chan struct{} // closed when a step begins
 
@@ -57,7 +57,7 @@ func (s *fakeHosts) block(name string) (began <-chan struct{}, release func()) {
 	return s.began[name], release
 }
 
-// holds returns the release functions of all blocked steps.
+// The method holds returns the release functions of all blocked steps.
 func (s *fakeHosts) holds() []func() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,7 +94,7 @@ func (s *fakeHosts) run(host, script string, stderr io.Writer) int {
 	return 0
 }
 
-// most returns the peak number of concurrent steps on a host.
+// The method most returns the peak number of concurrent steps on a host.
 func (s *fakeHosts) most(host string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -272,7 +272,8 @@ func TestApplyBeforeAnythingBegan(t *testing.T) {
 	}
 }
 
-// A step that depends on an unreachable host is skipped.
+// A step is skipped if it depends on a step that is missing from the delta, such as a step of an
+// unreachable host.
 func TestApplySkipsDependentsOfAnAbsentStep(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	fakes(f)

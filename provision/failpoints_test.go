@@ -12,8 +12,8 @@ import (
 	"syscall"
 )
 
-// traced lists the commands before which the test can pause a script to inject a fault. The test
-// wraps each of these commands in a shell function of the same name.
+// The variable traced lists the commands before which the test can pause a script to inject a
+// fault. The test wraps each of these commands in a shell function of the same name.
 var traced = []string{"base64", "cat", "chmod", "chown", "cp", "install", "ln", "mkdir", "mktemp", "mv", "openssl", "rm", "sha256sum", "sync", "timeout"}
 
 // failpoints injects a fault into a script that changes a host. A position between two commands of
@@ -23,7 +23,7 @@ type failpoints struct {
 	on    *testHost
 	at    int // number of the boundary, from 1; 0 for none
 	fault func(h *testHost)
-	// look, if set, is called at each boundary.
+	// The function look, if set, is called at each boundary.
 	look func()
 
 	mu       sync.Mutex
@@ -41,7 +41,7 @@ type script struct {
 	begun bool   // the script has passed the lock check
 }
 
-// where describes boundary number n for a failure message.
+// The method where describes boundary number n for a failure message.
 func (f *failpoints) where(n int) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -126,7 +126,8 @@ func (f *failpoints) watch(h *testHost, cmd *exec.Cmd, text string) (string, fun
 	}
 }
 
-// begin is called when a script that changes a host has passed the lock check.
+// The method begin is called when a script has passed the lock check. It counts an overlap if a
+// script of another apply is still running.
 func (f *failpoints) begin(s *script) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -139,7 +140,7 @@ func (f *failpoints) begin(s *script) {
 	}
 }
 
-// runs reports whether a script's process is still alive.
+// The method runs reports whether a script's process is still alive.
 func (s *script) runs() bool {
 	if s.pid == 0 {
 		return true
@@ -148,15 +149,15 @@ func (s *script) runs() bool {
 	return err == nil && !bytes.Contains(stat, []byte(") Z "))
 }
 
-// started is called once the command has started.
+// The method started records the process ID of a script after its command has started.
 func (f *failpoints) started(cmd *exec.Cmd) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.scripts[cmd].pid = cmd.Process.Pid
 }
 
-// pass is called when a script reaches a boundary between two commands. If it is the chosen
-// boundary, pass injects the fault.
+// The method pass is called when a script reaches a boundary between two commands. If it is the
+// chosen boundary, pass injects the fault.
 func (f *failpoints) pass(h *testHost, command string) {
 	if h.node != "" {
 		h.kubelet()

@@ -48,9 +48,8 @@ func (h *testHost) onDisk(member string) []byte {
 	return all
 }
 
-// seen returns the path of the file in which the test stores a service's files as they were at its
-// last successful health check. The path is outside the simulated host, because the host's disk may
-// be full or lose power.
+// The method seen returns the path of a file that records a service's last healthy configuration.
+// The file is outside the simulated host, because the host's disk may be full or lose power.
 func (h *testHost) seen(member string) string { return h.dir + "." + member }
 
 func (h *testHost) noteSeen(member string) error {
@@ -61,8 +60,8 @@ func (h *testHost) noteSeen(member string) error {
 	return os.Rename(file+".new", file)
 }
 
-// away reports whether a service is in the middle of an update: its current files have not passed a
-// health check yet.
+// The method away reports whether a service is in the middle of an update: its current files have
+// not passed a health check yet.
 func (h *testHost) away(member string) bool {
 	seen, _ := os.ReadFile(h.seen(member))
 	return !bytes.Equal(seen, h.onDisk(member))
@@ -78,11 +77,11 @@ func (h *testHost) podPaths() *strings.Replacer {
 	)
 }
 
-// pidof is a fake that lists the simulated kubelet's processes.
+// pidof is a fake pidof command that lists the simulated kubelet's processes.
 const pidof = `ls "$HOST/run/kubelet/processes"` + "\n"
 
-// kubelet simulates one immediate kubelet sync. It stops pods whose manifest was removed or
-// changed, and starts a pod for each manifest. A pod has only what kinstall inspects: a log
+// The method kubelet simulates one immediate kubelet sync. It stops pods whose manifest was removed
+// or changed, and starts a pod for each manifest. A pod has only what kinstall inspects: a log
 // directory, a process and a cgroup.
 func (h *testHost) kubelet() {
 	h.pods.Lock()
@@ -158,7 +157,7 @@ func copyTree(t *testing.T, from, to string) {
 // boot simulates a boot after a power loss. /run is empty, and enabled units start with the files
 // on disk.
 func (h *testHost) boot(t *testing.T) {
-	h.pods.Lock() // the kubelet is gone, too
+	h.pods.Lock() // keep the simulated kubelet from running during the boot
 	defer h.pods.Unlock()
 	units, _ := os.ReadDir(h.path("/run/units"))
 	if out, err := exec.Command("find", h.path("/run"), "-mindepth", "1", "-delete").CombinedOutput(); err != nil {

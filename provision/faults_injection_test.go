@@ -22,7 +22,8 @@ type injectedFault struct {
 	// keepAlive, if set, is the apply's SSH keepalive interval. It is for faults that the apply can
 	// detect only by a missed keepalive.
 	keepAlive time.Duration
-	// kills means that the apply is killed, so it must run in a separate process.
+	// The field kills is true if the fault kills the apply, which must then run in a separate
+	// process.
 	kills bool
 }
 

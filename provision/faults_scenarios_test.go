@@ -25,13 +25,13 @@ type version string
 const (
 	bare     version = "bare"
 	leaving  version = "leaving"
-	founding version = "founding" // writes only the files on the workstation
+	founding version = "founding" // this version has only local files: CAs and the lock file
 )
 
-// desired describes what the hosts should have in one version of the test inventory. The second
-// host gets only member.service and the static pod.
+// The type desired describes what the hosts should have in one version of the test inventory. The
+// second host gets only member.service and the static pod.
 type desired struct {
-	text        string   // plain files
+	text        string   // content of the files that belong to no service
 	member      string   // configuration of member.service
 	program     string   // the release that member.service runs
 	pod         string   // the manifest of a static pod
@@ -138,7 +138,7 @@ func logOf(t *testing.T, cluster uint64) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	record := append([]byte{1 << 3, 1, 3<<3 | 2, byte(len(metadata))}, metadata...) // type, data
+	record := append([]byte{1 << 3, 1, 3<<3 | 2, byte(len(metadata))}, metadata...) // protobuf fields 1 (type) and 3 (data)
 	return append(binary.LittleEndian.AppendUint64(nil, uint64(len(record))), record...)
 }
 
@@ -220,8 +220,8 @@ func (f *testFleet) describeHost(t *testing.T, host string, w desired) {
 	}
 }
 
-// seen returns the settings for a rolling update whose only health check is that the given process
-// is running.
+// The method seen returns the settings for a rolling update whose only health check is that the
+// given process is running.
 func (f *testFleet) seen(group string, process resource.Process) *plan.Rollout {
 	return &plan.Rollout{Group: group, After: []resource.Check{{Kind: resource.CheckProcess, Host: process.Host, Process: process}}}
 }
@@ -229,7 +229,8 @@ func (f *testFleet) seen(group string, process resource.Process) *plan.Rollout {
 // releaseOf returns the location of a program's release.
 func releaseOf(program string) string { return "example.org/" + resource.SHA256([]byte(program))[:8] }
 
-// releases returns the local releases of all versions.
+// The method releases writes the program of each inventory version to a local file, and returns a
+// release source that serves these files.
 func (f *testFleet) releases(t *testing.T) *localReleases {
 	t.Helper()
 	dir := filepath.Join(filepath.Dir(f.inventory.PKI.Dir), "releases")

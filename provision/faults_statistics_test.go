@@ -61,15 +61,15 @@ func (f *faultStatistics) addScenario(s scenario, boundaries int) {
 	f.boundaries[s.name] = boundaries
 }
 
-// begun counts a combination of scenario and fault before it runs, so that it is counted even if
-// the test aborts.
+// The method begun counts a combination of scenario and fault before it runs, so that it is counted
+// even if the test aborts.
 func (f *faultStatistics) begun(s scenario, m injectedFault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.tested[[2]string{s.name, m.name}]++
 }
 
-// add records the result of one combination of scenario and fault.
+// The method add records the result of one combination of scenario and fault.
 func (f *faultStatistics) add(s scenario, m injectedFault, w *faultWorld) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

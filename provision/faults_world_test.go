@@ -58,7 +58,7 @@ func (c *memberChecks) waitAfterChange(_ context.Context, r plan.Rollout, _ proc
 	return processes{}, nil
 }
 
-// attempt is the input for an apply in a child process.
+// The type attempt is the input for an apply in a child process.
 type attempt struct {
 	Hosts     map[string]reachedHost
 	PKI       string
@@ -104,7 +104,7 @@ func TestFaultsApply(t *testing.T) {
 	}
 }
 
-// try runs an apply with new connections, as a separate kinstall process would.
+// The method try runs an apply with new connections, as a separate kinstall process would.
 func (f *testFleet) try(t *testing.T, a attempt) error {
 	t.Helper()
 	f.connectFor(t, a.KeepAlive)
@@ -162,8 +162,8 @@ type faultWorld struct {
 
 	mu     sync.Mutex
 	passed map[string]map[string]bool // for each host and path, every state that the file has during an apply without faults
-	// These fields are counters for one injected fault. The first counts all failures. The second
-	// counts the files that had neither their old nor their new content, or were not in the delta.
+	// These counters are reset for each injected fault. The field trouble counts all test failures.
+	// The field unexpected counts the files in a state that an apply without faults never produces.
 	trouble, unexpected int
 }
 
@@ -193,7 +193,7 @@ func newFaultWorld(t *testing.T, v version) *faultWorld {
 		h.program(t, "pidof", pidof)
 		h.program(t, "etcdutl", faultEtcdutl)
 		h.program(t, "chown", `case $* in *etcd:etcd*) ;; *) exec /bin/chown "$@" ;; esac`)
-		for _, name := range []string{"iptables-save", "ip6tables-save", "nft"} { // a reset finds no rules
+		for _, name := range []string{"iptables-save", "ip6tables-save", "nft"} { // these commands fail, so a reset finds no firewall rules
 			h.program(t, name, "exit 1")
 		}
 		h.program(t, "ip", `case "$1 $2" in 'link show') exit 1 ;; esac; PATH=/usr/sbin:/sbin:/usr/bin:/bin exec ip "$@"`)
@@ -240,9 +240,9 @@ func (w *faultWorld) errorf(t *testing.T, format string, a ...any) {
 	t.Errorf(format, a...)
 }
 
-// strike applies a scenario and injects a fault at the given position (boundary) in the scripts. If
-// the position is 0, strike injects no fault, and records the hosts' intermediate states for
-// comparison. It returns when the apply has ended.
+// The method strike applies a scenario and injects a fault at the given position (boundary) in the
+// scripts. If the position is 0, strike injects no fault, and records the hosts' intermediate
+// states for comparison. It returns when the apply has ended.
 func (w *faultWorld) strike(t *testing.T, s scenario, at int, kind injectedFault) (err error) {
 	t.Helper()
 	w.Close()
@@ -312,7 +312,8 @@ func (w *faultWorld) begin(t *testing.T, a attempt) (wait func() error) {
 	}
 }
 
-// free waits until a host's lock is free. A host needs a moment to notice that an apply was killed.
+// The method free waits until a host's lock is free. A host needs a moment to notice that an apply
+// was killed.
 func (h *testHost) free(t *testing.T) {
 	t.Helper()
 	file, err := os.Open(h.path(fleet.LockPath))
@@ -366,17 +367,17 @@ func (w *faultWorld) oneAtATime(t *testing.T, s scenario) {
 	}
 }
 
-// temporary reports whether path is a temporary file. No temporary file may remain at the end of a
-// test.
+// The function temporary reports whether path is a temporary file. No temporary file may remain at
+// the end of a test.
 func temporary(path string) bool {
 	return strings.HasPrefix(filepath.Base(path), ".kinstall.") || strings.HasSuffix(path, ".new")
 }
 
-// nothing is the value recorded for a path that does not exist.
+// The constant nothing is the value recorded for a path that does not exist.
 const nothing = "nothing"
 
-// pass adds the current state of every file on the hosts to w.passed, the set of states that are
-// valid during an apply.
+// The method pass adds the current state of every file on the hosts to w.passed, the set of states
+// that are valid during an apply.
 func (w *faultWorld) pass(t *testing.T) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -432,8 +433,8 @@ func (w *faultWorld) trees(t *testing.T) map[string]map[string]string {
 
 var uploadDirectory = regexp.MustCompile(`/var/tmp/kinstall\.upload-7c1e9b\.[A-Za-z0-9]{10}`)
 
-// tidy removes the uploads of a killed apply, which the next successful apply would remove. It also
-// clears the recorded script output.
+// The method tidy removes the upload directories that a killed apply left behind. It also clears
+// the recorded script output.
 func (w *faultWorld) tidy(t *testing.T) {
 	for _, h := range w.hosts {
 		for _, dir := range uploadDirectory.FindAllString(h.printed(), -1) {

@@ -85,8 +85,8 @@ func TestWriteFile(t *testing.T) {
 	}
 }
 
-// WriteFile replaces a file atomically and never modifies it in place. The test keeps a hard link
-// to the old file, which must still have the old content afterwards.
+// WriteFile replaces a file atomically and never modifies it in place. The test opens the file
+// before the write, and must still read the old content from that descriptor afterwards.
 func TestWriteFileIsAtomic(t *testing.T) {
 	m, h := machineOf(t)
 	file := h.path("/etc/file")

@@ -35,12 +35,14 @@ type testHost struct {
 	dir string
 	bin string // first in PATH; holds fakes of system programs
 
-	// answer, if set, can intercept a script and return its exit code. It may block.
+	// The function answer, if set, sees each script first. If it returns taken = true, the script
+	// does not run and gets the returned exit code. The function may block.
 	answer func(script string, stdout, stderr io.Writer) (code int, taken bool)
-	// faults, if set, pauses scripts between two commands to inject a fault. It affects only
-	// scripts that change the host.
+	// The field faults, if set, pauses scripts between two commands to inject a fault. It affects
+	// only scripts that change the host.
 	faults *failpoints
-	// node, if set, enables the simulated kubelet (see testHost.kubelet) and is its node name.
+	// The field node is the node name for the simulated kubelet (see testHost.kubelet). If it is
+	// empty, the host has no kubelet.
 	node string
 	pods sync.Mutex
 
@@ -82,7 +84,7 @@ func (h *testHost) stagingPrefix() string {
 	return "kinstall.upload-7c1e9b." + resource.SHA256([]byte(h.dir))[:6]
 }
 
-// program installs a shell script as a program on the host.
+// The method program installs a shell script as a program on the host.
 func (h *testHost) program(t *testing.T, name, script string) {
 	t.Helper()
 	if err := os.WriteFile(filepath.Join(h.bin, name), []byte("#!/bin/sh\n"+script), 0o755); err != nil {
@@ -155,7 +157,7 @@ func (h *testHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer)
 	cmd := exec.Command("/bin/sh", "-c", line)
 	cmd.Dir = h.dir
 	cmd.Env = []string{"PATH=" + h.bin + ":" + os.Getenv("PATH"), "HOME=" + h.dir, "HOST=" + h.dir, "LC_ALL=C"}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // as sshd does
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // sshd also gives each command its own process group
 	cmd.Stdout, cmd.Stderr = io.MultiWriter(stdout, &locked{h}), io.MultiWriter(stderr, &locked{h})
 	pipe, err := cmd.StdinPipe()
 	if err != nil {
@@ -198,7 +200,7 @@ func withoutBootstrap(mark string, payload int, script string) string {
 	return fmt.Sprintf("echo \"%[1]s $$\"; echo %[1]s >&2; kinstall_stdin=%[2]d\nss() { :; }\n%[3]s\n# kinstall_script\n", mark, payload, script)
 }
 
-// marked is a writer that writes the script's start marker before any other output.
+// The type marked is a writer that writes the script's start marker before any other output.
 type marked struct {
 	w    io.Writer
 	mark string
@@ -222,14 +224,14 @@ func (l *locked) Write(b []byte) (int, error) {
 	return l.h.output.Write(b)
 }
 
-// ran returns the scripts run so far, without their input.
+// The method ran returns the scripts run so far, without their input.
 func (h *testHost) ran() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return append([]string(nil), h.scripts...)
 }
 
-// printed returns the output of all scripts so far.
+// The method printed returns the output of all scripts so far.
 func (h *testHost) printed() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -259,7 +261,7 @@ func (h *testHost) stateFile(t *testing.T) fact.State {
 	return state
 }
 
-// leftovers lists the temporary files on the host.
+// The method leftovers lists the temporary files on the host.
 func (h *testHost) leftovers(t *testing.T) []string {
 	t.Helper()
 	var found []string
@@ -403,7 +405,7 @@ func (f *testFleet) mustApply(t *testing.T, delta *plan.Delta) *Report {
 	return report
 }
 
-// changes maps each step that changes something to its action.
+// The function changes returns the action of each step, omitting the steps that change nothing.
 func changes(delta *plan.Delta) map[plan.StepID]resource.Action {
 	found := map[plan.StepID]resource.Action{}
 	for _, item := range delta.Items {
@@ -414,7 +416,7 @@ func changes(delta *plan.Delta) map[plan.StepID]resource.Action {
 	return found
 }
 
-// outcomes maps each step of a report to its result.
+// The function outcomes maps each step of a report to its result.
 func outcomes(report *Report) map[plan.StepID]EventKind {
 	found := map[plan.StepID]EventKind{}
 	for _, r := range report.Results {
@@ -423,8 +425,8 @@ func outcomes(report *Report) map[plan.StepID]EventKind {
 	return found
 }
 
-// self returns a file ownership with the current user and the given mode, so that tests need not
-// run as root.
+// The function self returns a file ownership with the current user and the given mode, so that
+// tests need not run as root.
 func self(t *testing.T, mode uint32) resource.Ownership {
 	t.Helper()
 	u, err := user.Current()

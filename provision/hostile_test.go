@@ -24,7 +24,8 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// missing is a file resource that does not exist yet. Every host in these tests has a step for it.
+// The variable missing is a file resource that does not exist yet. Every host in these tests has a
+// step for it.
 var missing = resource.File{Path: "/nonexistent/kinstall", Content: "x"}
 
 // honestAnswer returns the output that a well-behaved host prints when kinstall reads its state,
@@ -56,8 +57,8 @@ func replaceAnswer(t *testing.T, answer, label, text string) string {
 	return fmt.Sprintf("%s\n%s ok %d\n%s%s", before, label, len(text), text, rest[size:])
 }
 
-// peak samples the process's memory use until the returned function is called. That function
-// returns the largest increase, in bytes.
+// The function peak samples the process's memory use until the returned function is called. That
+// function returns the largest increase, in bytes.
 func peak() (stop func() uint64) {
 	runtime.GC()
 	var stats runtime.MemStats
@@ -223,7 +224,7 @@ func TestHundredHostileHostsInMemory(t *testing.T) {
 	modes := []sshtest.Misbehaviour{
 		sshtest.Flood(false, false), sshtest.Flood(false, true), sshtest.Flood(true, true),
 		sshtest.Say(lie, "", 0), sshtest.DropAfter(lie), sshtest.SilentAfterMark,
-		func(s *sshtest.Session) int { // the maximum output, then silence
+		func(s *sshtest.Session) int { // sends almost the maximum output, then hangs
 			s.Begin()
 			_, _ = s.Stdout.Write(most)
 			<-s.Done

@@ -159,7 +159,7 @@ func (h *bareHost) run(t *testing.T, script string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// processes returns the number of processes started so far.
+// The method processes returns the number of processes started so far.
 func (h *bareHost) processes(t *testing.T) int {
 	n, err := strconv.Atoi(h.run(t, "echo $$"))
 	if err != nil {
@@ -235,7 +235,8 @@ func TestInstallationTakesFewScripts(t *testing.T) {
 				continue
 			}
 		}
-		delta.Items[i].Change = &resource.Change{Action: resource.NoOp} // there is no cluster
+		// Skip this step, because it needs a real cluster or writes the local lock file.
+		delta.Items[i].Change = &resource.Change{Action: resource.NoOp}
 	}
 	before := map[string]int{}
 	for name, h := range hosts {

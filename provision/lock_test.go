@@ -21,7 +21,7 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// many is a number so large that refusing this many connections means refusing all of them.
+// Passing the constant many to RefuseDials makes a host refuse all connections.
 const many = 1 << 30
 
 // steal simulates another run that takes the host's lock. It drops the host's connections, refuses
@@ -49,14 +49,14 @@ func (h *testHost) claim(t *testing.T, by string) {
 	}
 }
 
-// other returns a second run of kinstall on the same hosts.
+// The method other returns a second fleet for the same hosts, to simulate another kinstall run.
 func (f *testFleet) other(t *testing.T, options fleet.Options) *fleet.Fleet {
 	other := fleet.New(f.inventory, f.authorities, options)
 	t.Cleanup(func() { other.Close() })
 	return other
 }
 
-// roles gives each host its role.
+// The method roles sets the roles of the inventory's hosts from a map of host name to role.
 func (f *testFleet) roles(roles map[string]string) {
 	f.inventory.Cluster.ServiceCIDR = netip.MustParsePrefix("10.96.0.0/12")
 	for i := range f.inventory.Hosts {
@@ -67,8 +67,8 @@ func (f *testFleet) roles(roles map[string]string) {
 	}
 }
 
-// directory adds a step that creates a directory on the host, and returns the directory's path. The
-// step does not need root.
+// The method directory adds a step that creates a directory on the host, and returns the
+// directory's path. The step does not need root.
 func (f *testFleet) directory(t *testing.T, host string) string {
 	path := f.hosts[host].path("/etc/made")
 	f.step(host, resource.Directory{Path: path, Ownership: self(t, 0o755)})

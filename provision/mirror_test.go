@@ -18,9 +18,9 @@ import (
 
 var mirrorAddress = netip.AddrPortFrom(netip.MustParseAddr("127.0.0.77"), inventory.MirrorPort)
 
-// mirrored transfers two files to several hosts, with the first host as the mirror. It calls the
-// given function each time a host has received a file, and returns the numbers of uploads and
-// warnings.
+// The function mirrored transfers two files to several hosts, with the first host as the mirror. It
+// calls the given function each time a host has received a file, and returns the numbers of uploads
+// and warnings.
 func mirrored(t *testing.T, hosts int, meanwhile func()) (uploads, warnings int32) {
 	t.Helper()
 	var names []string

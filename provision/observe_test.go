@@ -87,8 +87,8 @@ func TestObserveTakesOneConnectionAndOneExecAHost(t *testing.T) {
 	}
 }
 
-// replay is a fake host. It answers the script that reads a host's state with output that was
-// recorded from a real host.
+// The type replay is a fake host. It answers the script that reads a host's state with output that
+// was recorded from a real host.
 type replay struct {
 	mu     sync.Mutex
 	answer []byte
@@ -140,7 +140,8 @@ func TestObserveManyHosts(t *testing.T) {
 	if !found || script == "" {
 		t.Fatalf("the probe printed %q", template.hosts["template"].printed())
 	}
-	// Standard error, which is empty here, may be recorded before or after the output.
+	// Cut the text after the END line. The recording also contains standard error, which may come
+	// before or after standard output.
 	end := strings.LastIndex(text, "\nEND ")
 	line, _, _ := strings.Cut(text[end+1:], "\n")
 	answer.WriteString("BEGIN kinstall probe" + text[:end+1] + line + "\n")

@@ -12,7 +12,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// faulty is an Authorities that panics in Issue.
+// The type faulty is a fleet.Authorities whose Issue method panics.
 type faulty struct{ fleet.Authorities }
 
 func (faulty) Issue(context.Context, resource.Certificate) (certificate, key []byte, err error) {

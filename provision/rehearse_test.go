@@ -88,7 +88,8 @@ func TestRehearseAllSteps(t *testing.T) {
 	for _, h := range inv.Hosts {
 		delta.Observed.Hosts[h.Name] = plan.Observation{Facts: fact.NewSet(fact.Host{})}
 	}
-	silent := map[resource.Kind]bool{resource.KindHost: true} // has only a state record
+	// A step of this kind runs no script. It only adds a record to the state file.
+	silent := map[resource.Kind]bool{resource.KindHost: true}
 	for i := range p.Steps {
 		item := plan.Item{Step: &p.Steps[i], Change: &resource.Change{Action: resource.Create, Text: &resource.Text{After: "planned\n"}}}
 		scripts := Rehearse(delta).Scripts(t.Context(), item)

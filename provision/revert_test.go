@@ -20,9 +20,9 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// revertible prepares a test host for automatic rollbacks. It installs a fake systemd-run that
-// really runs the rollback timer, and fakes of the system programs so that the test machine is not
-// changed.
+// The method revertible prepares a test host for automatic rollbacks. It installs a fake
+// systemd-run that really runs the rollback timer, and fakes of the system programs so that the
+// test machine is not changed.
 func (h *testHost) revertible(t *testing.T) {
 	t.Helper()
 	h.program(t, "ip", "exit 0")
@@ -54,8 +54,8 @@ func (h *testHost) file(t *testing.T, path, content string) {
 	}
 }
 
-// sessions returns the state of each automatic rollback session on the host, such as "confirmed" or
-// "reverted".
+// The method sessions returns the state of each automatic rollback session on the host, such as
+// "confirmed" or "reverted".
 func (h *testHost) sessions(t *testing.T) []string {
 	t.Helper()
 	var marks []string
@@ -71,7 +71,7 @@ func (h *testHost) sessions(t *testing.T) []string {
 	return marks
 }
 
-// eventually waits up to 30 s for a condition.
+// The function eventually waits up to 30 s for a condition.
 func eventually(ctx context.Context, holds func() bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -142,8 +142,8 @@ func TestRevertibleStepIsConfirmedOverANewConnection(t *testing.T) {
 	}
 }
 
-// Concurrent steps with automatic rollback share one rollback session. The two steps in this test
-// wait for each other, so they can finish only if they share the session.
+// Concurrent steps with automatic rollback share one rollback session, so the host starts only one
+// timer.
 func TestRevertibleStepsShareASession(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -349,7 +349,8 @@ func TestNextRunConfirms(t *testing.T) {
 	if got := h.read(t, h.path(ipForward)); got != "1\n" {
 		t.Errorf("ip_forward is %q", got)
 	}
-	if diff := cmp.Diff([]string{"confirmed"}, h.sessions(t)); diff != "" { // this run's own session
+	// Only the new run's own session remains.
+	if diff := cmp.Diff([]string{"confirmed"}, h.sessions(t)); diff != "" {
 		t.Errorf("sessions (-want +got):\n%s", diff)
 	}
 	if _, err := os.Stat(h.path(confirm.Directory + "/session-dead")); !errors.Is(err, os.ErrNotExist) {

@@ -38,7 +38,7 @@ func TestUpgradesAreStagedFirst(t *testing.T) {
 	needRoot(t)
 	for _, c := range []struct {
 		name    string
-		missing string // location
+		missing string // location of the file whose transfer fails
 		upgrade *plan.Upgrade
 		want    []string
 	}{

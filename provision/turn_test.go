@@ -235,7 +235,7 @@ restart | reload | reload-or-restart)
 esac
 `
 
-// journal returns the actions on the host's units so far.
+// The method journal returns the actions on the host's units so far.
 func (h *testHost) journal(t *testing.T) []string {
 	t.Helper()
 	data, err := os.ReadFile(h.path("/journal"))
@@ -245,8 +245,8 @@ func (h *testHost) journal(t *testing.T) []string {
 	return strings.Split(strings.TrimSuffix(string(data), "\n"), "\n")
 }
 
-// member adds the steps for a unit and its configuration file to a host. The unit is changed by
-// rolling updates.
+// The method member adds the steps for a unit and its configuration file to a host. The unit is
+// changed by rolling updates.
 func (f *testFleet) member(t *testing.T, host, content string) (config resource.File, unit plan.StepID) {
 	t.Helper()
 	config = resource.File{Path: f.hosts[host].path("/etc/member.env"), Content: content, Ownership: self(t, 0o640)}
@@ -630,7 +630,7 @@ func TestRollbackKeepsTheLastGoodFile(t *testing.T) {
 	if got := h.read(t, file); got != "two\n" {
 		t.Errorf("it holds %q", got)
 	}
-	write("three\n") // unknown content
+	write("three\n") // this content is neither the last good version nor the backup
 	if err := rollback.Restore(t.Context(), m, []plan.KeptFile{two}, "", ""); err == nil || !strings.Contains(err.Error(), "is not a backup of the replaced file") {
 		t.Errorf("another file: %v", err)
 	}

@@ -8,7 +8,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// hostile returns values that must survive escaping and parsing unchanged.
+// The function hostile returns values that must survive escaping and parsing unchanged.
 func hostile() []string {
 	return []string{
 		"", "plain", `with "quotes" and \backslash\`, "tab\tand space ", "${HOME} $PATH %n %%", "'single' `back`",

@@ -10,7 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// The result lists the policies' namespaces, and whether a controller enforces them.
+// Observe reports the namespaces that have network policies, and whether a controller enforces the
+// policies.
 func TestNetworkPolicies(t *testing.T) {
 	object := func(namespace, name string, labels map[string]string) metav1.PartialObjectMetadata {
 		return metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, Labels: labels}}

@@ -46,7 +46,8 @@ func object(t *testing.T, text string) resource.Object {
 	return resource.Object{APIVersion: head.APIVersion, Kind: head.Kind, Namespace: head.Namespace, Name: head.Name, Manifest: manifest, YAML: text}
 }
 
-// movedObjects changes an object between plan and apply.
+// movedObjects tests ApplyObject with an object that someone else changes between plan and apply.
+// ApplyObject must fail with ErrMoved if that change conflicts with the plan.
 func movedObjects(ctx context.Context, t *testing.T, c *Client) {
 	t.Helper()
 	manifest := func(a, b string) resource.Object {
@@ -317,7 +318,7 @@ spec:
 		t.Errorf("taints (-want +got):\n%s", diff)
 	}
 
-	// Drift: fields that kinstall manages were changed by hand.
+	// Make the ConfigMap and the Secret differ from their manifests. Both must need an update.
 	objects[1] = object(t, "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings, namespace: lab}\ndata: {a: changed by hand}\n")
 	if err := c.ApplyObject(ctx, objects[1], nil); err != nil {
 		t.Fatal(err)
@@ -335,7 +336,7 @@ spec:
 
 	movedObjects(ctx, t, c)
 
-	// A custom resource whose CRD does not exist yet.
+	// A custom resource is reported as absent if its CRD does not exist yet.
 	custom := object(t, "apiVersion: example.org/v1\nkind: Sword\nmetadata: {name: dragon}\nspec: {length: 3}\n")
 	if set, err = c.Observe(ctx, custom.Queries()); err != nil {
 		t.Fatal(err)
@@ -383,7 +384,7 @@ spec:
 	}
 }
 
-// eventually calls try until it succeeds.
+// The function eventually calls try until it succeeds.
 func eventually(ctx context.Context, t *testing.T, try func() error) {
 	t.Helper()
 	for {

@@ -10,7 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// Snapshot streams the database in blocks, followed by the configured checksum.
+// Snapshot streams the database in blocks, followed by the checksum that the test has set, if any.
 func (m *fakeMember) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) error {
 	m.f.mu.Lock()
 	content, sum := m.f.database, m.f.sum

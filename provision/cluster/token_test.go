@@ -23,8 +23,8 @@ type secretServer struct {
 	clock  time.Time
 	secret *corev1.Secret
 	usable []bool // whether the token was enabled, after each write
-	lose   int    // number of responses to lose
-	refuse string // method that is forbidden
+	lose   int    // number of responses to replace with an error after the request has succeeded
+	refuse string // HTTP method that the server answers with 403 Forbidden
 }
 
 func (s *secretServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {

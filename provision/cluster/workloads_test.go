@@ -21,7 +21,7 @@ import (
 type workloadServer struct {
 	mu      sync.Mutex
 	pods    []corev1.Pod
-	told    string // the published CA
+	told    string // content of ca.crt in the root CA ConfigMap
 	asked   int    // number of requests for the ConfigMap
 	web     appsv1.Deployment
 	patched string
@@ -90,7 +90,9 @@ func TestOutdatedPods(t *testing.T) {
 	web, db, job := controller("apps/v1", "ReplicaSet", "web-1"), controller("apps/v1", "StatefulSet", "db"), controller("batch/v1", "Job", "import")
 	s := &workloadServer{told: string(block("old")), pods: []corev1.Pod{
 		tokenPod("web-1-a", 10, web, nil), tokenPod("web-1-b", 10, web, nil),
-		tokenPod("db-0", 10, db, nil), // its strategy is OnDelete
+		// This pod's StatefulSet uses the OnDelete strategy, so a restart would not replace the
+		// pod.
+		tokenPod("db-0", 10, db, nil),
 		tokenPod("import-x", 10, job, nil),
 		tokenPod("bare", 10, nil, nil),
 		tokenPod("young", 31, nil, nil),

@@ -24,8 +24,8 @@ type host struct {
 	enter    []string // command prefix for each script
 }
 
-// before maps file names to their content in a simulated host's initial state. Most tests start
-// from this state.
+// The variable before maps file names to their content in a simulated host's initial state. Most
+// tests start from this state.
 var before = map[string]string{
 	"net/routes.4": "default via 10.0.0.1 dev eth0 \n10.0.0.0/24 dev eth0 proto kernel scope link src 10.0.0.5 \n" +
 		"local 10.0.0.5 dev eth0 table local proto kernel scope host src 10.0.0.5\n",
@@ -84,7 +84,7 @@ func (h *host) read(name string) string {
 	return string(content)
 }
 
-// moved remaps the system paths in a script into the host's directory.
+// The method moved remaps the system paths in a script into the host's directory.
 func (h *host) moved(script string) string {
 	return strings.NewReplacer(
 		Directory, h.dir+Directory,
@@ -126,7 +126,7 @@ func (h *host) fire(s Session, args ...string) string {
 	return h.must("", append([]string{filepath.Join(h.dir, s.directory(), "revert.sh")}, args...)...)
 }
 
-// answer confirms a session and returns its state.
+// The method answer confirms a session and returns the host's reply.
 func (h *host) answer(s Session, settled ...string) Answer {
 	h.t.Helper()
 	answer, err := ParseAnswer(h.must(s.Confirm(settled)))
@@ -136,7 +136,7 @@ func (h *host) answer(s Session, settled ...string) Answer {
 	return answer
 }
 
-// differences compares the host with its initial state.
+// The method differences returns a diff between the host's initial state and its current state.
 func (h *host) differences() string {
 	h.t.Helper()
 	found, want := map[string][]string{}, map[string][]string{}
@@ -146,9 +146,9 @@ func (h *host) differences() string {
 	return cmp.Diff(want, found)
 }
 
-// canonical normalizes lines for comparison. It ignores their order, whitespace, and the lifetimes
-// of addresses and routes. It also ignores the routing table "local", which the simulated host does
-// not maintain.
+// The function canonical normalizes lines for comparison. It ignores their order, whitespace, and
+// the lifetimes of addresses and routes. It also ignores the routing table "local", which the
+// simulated host does not maintain.
 func canonical(text string) []string {
 	var lines []string
 	for line := range strings.Lines(text) {
@@ -232,7 +232,9 @@ func TestRollbackRestoresEverything(t *testing.T) {
 	breakIt(h)
 	h.fire(session, "now")
 
-	h.write("units/bird.service", strings.Replace(h.read("units/bird.service"), "a2+", "a1", 1)) // the unit was restarted
+	// The rollback restarted the unit, which changed its invocation ID. Reset the ID for the
+	// comparison with the initial state.
+	h.write("units/bird.service", strings.Replace(h.read("units/bird.service"), "a2+", "a1", 1))
 	want := map[string]string{
 		"etc/new.conf":           "(absent)",
 		"units/flanneld.service": "ActiveState=inactive\nUnitFileState=disabled\nInvocationID=f1\n",
@@ -313,7 +315,7 @@ func TestConfirmedChangesStay(t *testing.T) {
 	if h.read("etc/bird.conf") != "router id 10.0.0.8;\n" || h.read("proc/sys/net/ipv4/ip_forward") != "1\n" {
 		t.Error("a confirmed change was rolled back")
 	}
-	// The response was lost, so confirm again.
+	// Confirm again, as kinstall does after a lost response.
 	if got := h.answer(session); got.State != Confirmed {
 		t.Errorf("asked again: %+v", got)
 	}
@@ -353,8 +355,8 @@ func TestTimerCanBeExtended(t *testing.T) {
 	}
 }
 
-// A step that starts late in a session extends the timeout. A step that starts outside a session is
-// refused.
+// The script from Guard runs at the start of a step. It extends the rollback timer if little time
+// is left, and fails if no rollback session is active.
 func TestGuard(t *testing.T) {
 	h := newHost(t)
 	s := Session{Token: "d5", Timeout: time.Hour}
@@ -409,7 +411,8 @@ func TestBackupsHoldThePreviousFiles(t *testing.T) {
 		h.must(Keep(files))
 		h.write("etc/bird.conf", "router id 10.0.0.9;\n")
 		h.write("etc/new.conf", "new\n")
-		h.must(Keep(files)) // simulates the run after a crash
+		// Call Keep again, as the next run does after a crash. The first copies must survive.
+		h.must(Keep(files))
 		h.must(session.Begin(all))
 		wantBird, wantNew := before["etc/bird.conf"], "(absent)"
 		if confirmed {

@@ -85,7 +85,8 @@ func TestApproveWithoutAPI(t *testing.T) {
 	}
 }
 
-// A timeout is reported once, not for each CSR.
+// If the context is canceled, DecideRequests stops at the first error and does not report one for
+// each CSR.
 func TestDecideStopsWhenCanceled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	api := &heldRequests{decided: map[string][]string{}, fails: "csr-a"}

@@ -41,7 +41,7 @@ func TestDatabaseIsReadFromDisk(t *testing.T) {
 		t.Errorf("%d bytes, %v, %+v", len(got), err, s)
 	}
 
-	// The file changes while it is read.
+	// Reading fails if the file changes in the meantime.
 	if s, err = f.database(t.Context(), "shaolin", f.memberDirectory()); err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// writerFunc calls a function before each write.
+// writerFunc is a writer that discards its data and calls a function on each write.
 type writerFunc func()
 
 func (f writerFunc) Write(p []byte) (int, error) { f(); return len(p), nil }

@@ -32,7 +32,7 @@ type node struct {
 
 func (n node) pem() []byte { return encodeCertificate(n.cert.Raw) }
 
-// below creates a CA signed by n, or a root CA if n is nil.
+// The method below creates a CA signed by n, or a root CA if n is nil.
 func (n *node) below(t *testing.T, name string, edit func(*x509.Certificate)) *node {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -59,7 +59,7 @@ func (n *node) below(t *testing.T, name string, edit func(*x509.Certificate)) *n
 	return &node{cert, key}
 }
 
-// placed writes a CA's files to a new directory. It writes no key if key is nil.
+// The function placed writes a CA's files to a new directory. It writes no key if key is nil.
 func placed(t *testing.T, name string, key *ecdsa.PrivateKey, certs ...[]byte) string {
 	t.Helper()
 	dir := private(t, t.TempDir())
@@ -89,7 +89,7 @@ func TestIntermediate(t *testing.T) {
 	root := none.below(t, "Root", nil)
 	policy := root.below(t, "Policy", nil)
 	own := policy.below(t, "Kubernetes", func(c *x509.Certificate) { c.MaxPathLenZero = true })
-	s := open(t, placed(t, "kubernetes", own.key, own.pem(), root.pem(), policy.pem())) // in any order
+	s := open(t, placed(t, "kubernetes", own.key, own.pem(), root.pem(), policy.pem())) // the order in the file does not matter
 	if got, want := string(s.Certificate("kubernetes")), string(own.pem()); got != want {
 		t.Errorf("clients are verified by\n%s, want the intermediate alone", got)
 	}
@@ -178,7 +178,7 @@ func TestIntermediate(t *testing.T) {
 	}
 }
 
-// Additional certificates in a root CA's file are trusted unchanged.
+// If a root CA's file contains other root certificates, all of them are trusted.
 func TestRootWithItsSuccessor(t *testing.T) {
 	var none *node
 	own, next := none.below(t, "etcd", nil), none.below(t, "etcd next", nil)
@@ -245,7 +245,7 @@ func TestParentCAsAreNotTrustedForClients(t *testing.T) {
 	policy := root.below(t, "Policy", nil)
 	own := policy.below(t, "Kubernetes", nil)
 	next := policy.below(t, "Kubernetes 2", nil)
-	// again issues another certificate for a CA's key.
+	// The function again issues another certificate for the key of CA n, signed by the CA "by".
 	again := func(n, by *node, algorithm x509.SignatureAlgorithm) *node {
 		template := *n.cert
 		template.SerialNumber, template.SignatureAlgorithm = big.NewInt(time.Now().UnixNano()), algorithm
@@ -300,7 +300,8 @@ func TestParentCAsAreNotTrustedForClients(t *testing.T) {
 	}
 }
 
-// The algorithm of a root's self-signature is ignored, as in every verifier.
+// A root CA that signed itself with SHA-1 is accepted, because verifiers don't check a root's own
+// signature.
 func TestOldRoot(t *testing.T) {
 	var none *node
 	root := none.below(t, "Root", func(c *x509.Certificate) { c.SignatureAlgorithm = x509.ECDSAWithSHA1 })

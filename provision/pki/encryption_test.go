@@ -19,8 +19,8 @@ import (
 
 const privateKey = "PRIVATE KEY-----"
 
-// phrase returns options that encrypt keys with a fixed passphrase. Each time the passphrase is
-// requested, the isNew argument is appended to the given slice.
+// The function phrase returns options that encrypt keys with a fixed passphrase. Each time the
+// passphrase is requested, the isNew argument is appended to the given slice.
 func phrase(text string, asked *[]bool) Options {
 	return Options{Encryption: &Encryption{workFactor: 4, Passphrase: func(isNew bool) (string, error) {
 		*asked = append(*asked, isNew)
@@ -28,7 +28,9 @@ func phrase(text string, asked *[]bool) Options {
 	}}}
 }
 
-// recipient returns options that encrypt keys to a new identity and to additional readers.
+// The function recipient returns options that encrypt keys to a new age identity. The identity file
+// contains that identity. If readers are given, the file contains them instead, so the keys can't
+// be decrypted.
 func recipient(t *testing.T, readers ...*age.X25519Identity) Options {
 	t.Helper()
 	identity, err := age.GenerateX25519Identity()

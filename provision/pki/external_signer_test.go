@@ -22,13 +22,14 @@ import (
 	"github.com/kinstall/kinstall/provision/signer"
 )
 
-// signing adapts a function to Signer.
+// The type signing adapts a function to Signer.
 type signing func(context.Context, signer.Request) ([]byte, error)
 
 func (f signing) Sign(ctx context.Context, r signer.Request) ([]byte, error) { return f(ctx, r) }
 func (f signing) String() string                                             { return "test signer" }
 
-// honest returns a signer that signs requests with the CA n, after applying edit.
+// The function honest returns a signer that signs requests with the CA n. If edit is not nil, it
+// can modify each certificate before signing.
 func honest(t *testing.T, n *node, edit func(*x509.Certificate)) signing {
 	return func(_ context.Context, r signer.Request) ([]byte, error) {
 		block, _ := pem.Decode(r.CSR)
@@ -56,7 +57,7 @@ func honest(t *testing.T, n *node, edit func(*x509.Certificate)) signing {
 	}
 }
 
-// kept opens a store whose Kubernetes CA has an external signer.
+// The function kept opens a store whose Kubernetes CA has an external signer.
 func kept(t *testing.T, n *node, s Signer) *Store {
 	t.Helper()
 	store, err := Open(placed(t, "kubernetes", nil, n.pem()), Options{Signers: map[string]Signer{"kubernetes": s}})

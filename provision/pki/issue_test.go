@@ -278,7 +278,8 @@ func TestClientTLS(t *testing.T) {
 		t.Error("a client of another CA was accepted")
 	}
 
-	// The configuration keeps working after its first certificate is due for renewal.
+	// The TLS configuration reuses its client certificate, and gets a new one after half of the
+	// certificate's lifetime.
 	first, err := config.GetClientCertificate(nil)
 	if err != nil {
 		t.Fatal(err)

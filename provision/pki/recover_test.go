@@ -15,7 +15,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// copyOf returns the content of a node's copy of a pki directory.
+// copyOf creates the encrypted copy of a pki directory that kinstall stores on a node. It returns
+// the decrypted content of that copy.
 func copyOf(t *testing.T, dir string, latest keyset.Record) (keyset.Record, map[string][]byte) {
 	t.Helper()
 	content, key, err := open(t, dir).Copy(resource.PKICopy{Latest: latest, Lock: []byte("lock")}, nil)

@@ -109,7 +109,8 @@ func TestRotate(t *testing.T) {
 	}
 }
 
-// trusts checks that the first store's CA file accepts a certificate that the second store issues.
+// The function trusts checks that the first store's CA file accepts a certificate that the second
+// store issues.
 func trusts(t *testing.T, host *Store, name string, signer *Store) {
 	t.Helper()
 	text, _, err := signer.Issue(t.Context(), resource.Certificate{Authority: name, CommonName: "x", Client: true, Validity: year})
@@ -139,7 +140,7 @@ func TestRotateKilled(t *testing.T) {
 	if err := s.Save("etcd"); err != nil {
 		t.Fatal(err)
 	}
-	write(t, public, string(before), 0o644) // the key was written, the certificate was not
+	write(t, public, string(before), 0o644) // restore the old certificate, as if only the key had been written
 	for _, want := range []resource.Stage{resource.StageTrust, resource.StageSign, resource.StageForget, resource.StageTrust} {
 		s := open(t, dir)
 		if err := s.Advance(etcd); err != nil || s.Stage("etcd") != want {

@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Keys are created once, are private, and are read back unchanged.
+// Keys for encryption at rest are created once, have mode 0600, and are read back unchanged.
 func TestStorageKeys(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "pki")
 	s := open(t, dir)
@@ -57,7 +57,7 @@ func TestStorageKeys(t *testing.T) {
 	}
 }
 
-// Keys are encrypted with age, like CA keys.
+// The files of the keys for encryption at rest are encrypted with age, like CA keys.
 func TestStorageKeysEncrypted(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "pki")
 	if err := open(t, dir).CreateEncryptionKey("old", nil); err != nil {

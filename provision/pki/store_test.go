@@ -36,8 +36,8 @@ var all = []resource.Authority{
 	{Name: "service-account"},
 }
 
-// filled returns a pki directory that contains the named CAs and key pairs. If no names are given,
-// it contains all of them.
+// The function filled returns a pki directory that contains the named CAs and key pairs. If no
+// names are given, it contains all of them.
 func filled(t *testing.T, names ...string) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "pki")
@@ -65,7 +65,7 @@ func open(t *testing.T, dir string) *Store {
 	return s
 }
 
-// private sets dir to mode 0700, which a pki directory requires, and returns dir.
+// The function private sets dir to mode 0700, which a pki directory requires, and returns dir.
 func private(t *testing.T, dir string) string {
 	t.Helper()
 	if err := os.Chmod(dir, 0o700); err != nil {
@@ -74,7 +74,7 @@ func private(t *testing.T, dir string) string {
 	return dir
 }
 
-// tree maps the names in a directory to mode and content.
+// The function tree returns the mode and content of each file in a directory, by file name.
 func tree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)

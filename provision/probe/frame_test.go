@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// sample returns queries and the script's real output for them.
+// The function sample returns queries and the script's real output for them.
 func sample(t testing.TB) ([]fact.Query, string) {
 	t.Helper()
 	m := newMachine(t, shells(t)["sh"])

@@ -40,7 +40,8 @@ func bootID(t testing.TB) string {
 	return strings.TrimSpace(string(id))
 }
 
-// program installs a fake command with the given name and shell script in the machine's PATH.
+// The method program installs a fake command with the given name and shell script in the machine's
+// PATH.
 func (m *machine) program(t testing.TB, name, text string) {
 	t.Helper()
 	bin, _, _ := strings.Cut(m.path, ":")
@@ -187,7 +188,7 @@ func newPodMachine(t testing.TB, shell []string) *podMachine {
 	return &podMachine{machine: m, logs: filepath.Join(m.root, "pods"), processes: filepath.Join(m.root, "proc")}
 }
 
-// process adds a process in a pod's cgroup.
+// The method process adds a process in a pod's cgroup.
 func (m *podMachine) process(t testing.TB, pid int, comm, state, cgroup string, began int) {
 	t.Helper()
 	dir := filepath.Join(m.processes, strconv.Itoa(pid))
@@ -195,11 +196,12 @@ func (m *podMachine) process(t testing.TB, pid int, comm, state, cgroup string, 
 	write(t, filepath.Join(dir, "stat"), fmt.Sprintf("%d (%s) %s 1 1 1 0 -1 4194560 1 0 0 0 1 2 3 4 20 0 9 0 %d 1 2 3\n", pid, comm, state, began), 0o644)
 }
 
-// log writes a container's log with the given age.
+// The method log writes a container's log file and sets its modification time to the given age. If
+// text is empty, it creates a directory instead.
 func (m *podMachine) log(t testing.TB, path, text string, ago time.Duration) {
 	t.Helper()
 	path = filepath.Join(m.logs, path)
-	if text == "" { // a directory
+	if text == "" {
 		if err := os.MkdirAll(path, 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -316,7 +318,7 @@ echo 'E1121 "Error syncing pod" err="else" pod="kube-system/another-emei"'`)
 	}
 }
 
-// Without a kubelet, the probe runs no further commands.
+// On a host without pod logs, the probe reports no pod and does not read the kubelet's journal.
 func TestStaticPodsOfABareHost(t *testing.T) {
 	m := newPodMachine(t, shells(t)["sh"])
 	m.program(t, "journalctl", "echo 'kube-apiserver: not to be asked'")

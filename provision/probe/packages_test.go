@@ -44,7 +44,8 @@ exit 9
 			got[q.Name], _ = set.Package(q.Name)
 		}
 		there := fact.Package{Installed: true, Version: "1.4-3.el10"}
-		want := map[string]fact.Package{"conntrack": there, "nginx": there, "socat": {}, "kmod": {}} // kmod lacks its extra modules
+		// On RHEL 10, kmod also requires kernel-modules-extra, which the fake rpm does not list.
+		want := map[string]fact.Package{"conntrack": there, "nginx": there, "socat": {}, "kmod": {}}
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", shellName, diff)
 		}

@@ -113,7 +113,7 @@ func viewMachine(t *testing.T, shell []string, ports map[string]int) *podMachine
 func TestPodView(t *testing.T) {
 	open := listen(t, func(net.Conn) {})
 	closed := 0
-	if l, err := net.Listen("tcp", "127.0.0.1:0"); err == nil { // a port that is free again
+	if l, err := net.Listen("tcp", "127.0.0.1:0"); err == nil { // find a port on which nothing listens
 		closed = l.Addr().(*net.TCPAddr).Port
 		l.Close()
 	}
@@ -135,7 +135,8 @@ func TestPodView(t *testing.T) {
 	}
 }
 
-// A host without a pod, or without the required programs, reports no results.
+// A host without the test pod reports no connectivity results. Invalid query arguments are
+// rejected.
 func TestPodViewWithoutPods(t *testing.T) {
 	m := newPodMachine(t, shells(t)["sh"])
 	set, err := m.probe(t, viewQuery())

@@ -34,8 +34,8 @@ type machine struct {
 	uid   uint32
 }
 
-// tools maps the name of each fake command to its shell script. For all other commands, tests use
-// the real programs.
+// The variable tools maps the name of each fake command to its shell script. For all other
+// commands, tests use the real programs.
 var tools = map[string]string{
 	"ip": `case "$*" in
 "addr show") cat <<'E'
@@ -224,7 +224,7 @@ func (m *machine) probe(t testing.TB, queries []fact.Query) (fact.Set, error) {
 	return Parse(out, queries)
 }
 
-// listing describes a directory tree, with all metadata except access times.
+// The function listing describes a directory tree, with all metadata except access times.
 func listing(t testing.TB, root string) []string {
 	t.Helper()
 	var entries []string
@@ -407,7 +407,8 @@ func TestUnreadable(t *testing.T) {
 			if err := os.Chmod(filepath.Dir(hidden), 0o700); err != nil {
 				t.Fatal(err)
 			}
-			for _, root := range []string{m.root, strings.Split(m.path, ":")[0]} { // t.TempDir is 0755 below a private parent
+			// The parent of a t.TempDir is private. Make it accessible to the unprivileged user.
+			for _, root := range []string{m.root, strings.Split(m.path, ":")[0]} {
 				if err := os.Chmod(filepath.Dir(root), 0o755); err != nil {
 					t.Fatal(err)
 				}
@@ -696,7 +697,8 @@ func testOtherKinds(t *testing.T, m *machine) {
 	}
 }
 
-// TestParseImages covers a running containerd. An earlier test covers a host without containerd.
+// TestParseImages parses the image list of a running containerd, and the answer of a host whose
+// containerd can't be queried.
 func TestParseImages(t *testing.T) {
 	const ref = "registry.k8s.io/pause:3.10.1"
 	table := "REF TYPE DIGEST SIZE PLATFORMS LABELS\n" +

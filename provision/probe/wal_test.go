@@ -11,7 +11,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// beginning.wal is the beginning of a log that etcd 3.6.8 wrote.
+// These are the member ID and cluster ID in testdata/beginning.wal. That file is the start of a
+// write-ahead log from etcd 3.6.8.
 const (
 	walMember  = 443629905751424238
 	walCluster = 13455796455940752355

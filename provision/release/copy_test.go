@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A directory that Copy filled works as a source. It still works after a file is altered and Copy
-// runs again.
+// Copy fills a directory that can then be used as a source. If a file in that directory is altered,
+// the next Copy repairs it.
 func TestCopy(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
 	files := map[string]string{"example.org/v1/program": "one", "example.org/v1/other": "two", "example.org/image/1.tar": "three"}

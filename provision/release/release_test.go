@@ -40,7 +40,7 @@ const (
 	otherDigest = "0000000000000000000000000000000000000000000000000000000000000000"
 )
 
-// official returns the files of a source with the official layout.
+// The function official returns the files of a source with the official layout.
 func official() map[string]string {
 	return map[string]string{
 		kubeletAt:  kubelet,
@@ -68,7 +68,8 @@ func newServer(t *testing.T, files map[string]string) *server {
 		s.files[name] = func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, content) }
 	}
 	s.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// A request for example.com is for the official location.
+		// The host example.com simulates the official download site. All other requests are for the
+		// mirror.
 		name := strings.TrimPrefix(r.URL.Path, "/mirror/")
 		if r.Host == "example.com" {
 			name = r.Host + r.URL.Path
@@ -103,7 +104,7 @@ func (s *server) count(name string) int {
 	return s.counts[name]
 }
 
-// mirrored returns a Store that uses the server as its mirror.
+// The method mirrored returns a Store that uses the server as its mirror.
 func (s *server) mirrored(t *testing.T, change ...func(*Config)) *Store {
 	return newStore(t, append([]func(*Config){func(c *Config) { c.Source, c.CAFile = s.URL+"/mirror", s.caFile }}, change...)...)
 }
@@ -151,7 +152,7 @@ func write(t *testing.T, path, content string) {
 	}
 }
 
-// fetched reads the file that Fetch returned.
+// The function fetched reads the file that Fetch returned.
 func fetched(t *testing.T, path string, err error) string {
 	t.Helper()
 	if err != nil {
@@ -164,7 +165,7 @@ func fetched(t *testing.T, path string, err error) string {
 	return string(data)
 }
 
-// downloads lists the cached downloads, complete or partial.
+// The function downloads lists the cached downloads, complete or partial.
 func downloads(t *testing.T, s *Store) []string {
 	t.Helper()
 	entries, err := os.ReadDir(filepath.Join(s.cacheDir, "sha256"))
@@ -622,7 +623,7 @@ func TestFetchOnceAtATime(t *testing.T) {
 	web := newServer(t, official())
 	cache := filepath.Join(t.TempDir(), "cache")
 	var wg sync.WaitGroup
-	for range 3 { // like three processes
+	for range 3 { // three stores share one cache, as three processes would
 		s := web.mirrored(t, func(c *Config) { c.CacheDir = cache })
 		for range 4 {
 			wg.Go(func() {
@@ -654,8 +655,7 @@ func TestFetchCancelled(t *testing.T) {
 	if _, err := s.Fetch(ctx, kubeletAt, digestOf(kubelet), nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("got error %v, want context.Canceled", err)
 	}
-	// A canceled download does not block a later download, even for a caller that was waiting for
-	// the canceled download.
+	// A canceled download does not block a later download of the same file.
 	web.handle(kubeletAt, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, kubelet) })
 	path, err := s.Fetch(t.Context(), kubeletAt, digestOf(kubelet), nil)
 	fetched(t, path, err)

@@ -10,8 +10,7 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// sh runs a script given on standard input, as the remote side does, and
-// returns what it prints.
+// sh runs a script given on standard input, as a host does, and returns what it prints.
 func sh(t *testing.T, script string) string {
 	t.Helper()
 	cmd := exec.Command("/bin/sh")

@@ -567,7 +567,8 @@ func TestCounts(t *testing.T) {
 	}
 }
 
-// sshd ends a login after MaxAuthTries keys, before the right key is offered.
+// sshd ends a login after MaxAuthTries wrong keys. If that happens before the right key is offered,
+// the hint recommends IdentitiesOnly.
 func TestTooManyKeys(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{MaxAuthTries: 3})
 	target := s.Target("emei")

@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
-// A timeout ends the session regardless of any output. The connection stays open.
+// A timeout ends the session, even if the host keeps sending output. The connection stays open.
 func TestRunTimeout(t *testing.T) {
 	for name, how := range map[string]sshtest.Misbehaviour{
 		"silent": sshtest.Silent, "silent after the mark": sshtest.SilentAfterMark, "drip": sshtest.Drip(5 * time.Millisecond),
@@ -80,7 +80,7 @@ func TestRunLongErrors(t *testing.T) {
 	}
 }
 
-// The output limit is reliable, and the error names the exceeded limit.
+// Output of exactly MaxOutput bytes is accepted. Much more output is an error that names the limit.
 func TestRunMaxOutput(t *testing.T) {
 	say := func(n int) *ssh.Client {
 		return dial(t, sshtest.New(t, sshtest.Options{Misbehave: sshtest.Say(strings.Repeat("x", n), "", 0)}).Target("emei"))
@@ -123,7 +123,7 @@ func TestHints(t *testing.T) {
 	}
 }
 
-// A prohibited session is not retried.
+// If the server prohibits sessions, Run fails without retrying.
 func TestSessionProhibited(t *testing.T) {
 	c := dial(t, sshtest.New(t, sshtest.Options{RefuseSessions: true}).Target("emei"))
 	began := time.Now()

@@ -126,7 +126,7 @@ func TestHoldFailures(t *testing.T) {
 	}
 }
 
-// held fails the test unless the lock is still held after one round trip.
+// The function held fails the test unless the lock is still held after one round trip.
 func held(t *testing.T, c *ssh.Client, lock *ssh.Lock) {
 	t.Helper()
 	if _, err := c.Run(t.Context(), ssh.Command{Script: "true\n"}); err != nil {
@@ -247,7 +247,8 @@ func TestFence(t *testing.T) {
 	if holder, is := ssh.Fenced(err); !is || holder != "bob" || len(result.Stdout) > 0 {
 		t.Errorf("with another one's lock: %q, %v, %v, %q", holder, is, err, result.Stdout)
 	}
-	for _, file := range []string{path, path + ".writers"} { // as a reboot does
+	// Remove the lock files, as a reboot does.
+	for _, file := range []string{path, path + ".writers"} {
 		if err := os.Remove(file); err != nil {
 			t.Fatal(err)
 		}

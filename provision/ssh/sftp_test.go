@@ -21,9 +21,9 @@ const (
 	block    = 4 << 20 // an upload resumes at a multiple of this
 )
 
-// stage uploads content into the staging directory. It returns the file's path and the number of
-// bytes actually sent, which is lower for a resumed upload. The optional callback receives the
-// progress.
+// The function stage uploads content into the staging directory. It returns the file's path and the
+// number of bytes actually sent, which is lower for a resumed upload. The optional callback
+// receives the progress.
 func stage(ctx context.Context, t *testing.T, c *ssh.Client, name string, content []byte, meanwhile func(sent int64)) (path string, sent int64, err error) {
 	t.Helper()
 	dir, err := c.StagingDir(ctx)
@@ -43,7 +43,8 @@ func stage(ctx context.Context, t *testing.T, c *ssh.Client, name string, conten
 	if first.Load() == 0 {
 		return path, 0, err
 	}
-	return path, size - first.Load()/block*block, err // round the first progress report down to a block, which gives the skipped bytes
+	// The first progress report, rounded down to a whole block, is the number of skipped bytes.
+	return path, size - first.Load()/block*block, err
 }
 
 func wantFile(t *testing.T, path string, content []byte) {

@@ -100,7 +100,7 @@ SetEnv HOME=%s
 	})
 	waitFor(t, "sshd", func() bool { return strings.Contains(log.String(), "Server listening") })
 
-	// Use the hashed ssh-keyscan line that a user would have.
+	// Write a known_hosts file with a hashed host name, as ssh-keyscan -H would.
 	public, err := os.ReadFile(path("host_ecdsa.pub"))
 	if err != nil {
 		t.Fatal(err)
@@ -168,7 +168,8 @@ func TestOpenSSH(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() {
-			// SSH signals don't reach root sessions and don't pass through sudo.
+			// Run as root to cover the hardest case for cancellation: SSH signals don't reach root
+			// sessions and don't pass through sudo.
 			_, err := c.Run(ctx, ssh.Command{Root: root, Script: "sleep 1000 & echo $! >" + shell.Quote(file+".tmp") +
 				"; mv " + shell.Join(file+".tmp", file) + "; wait"})
 			ended <- err

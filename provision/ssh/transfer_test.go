@@ -86,7 +86,7 @@ func TestUpload(t *testing.T) {
 		content := randomBytes(t, size)
 		path := filepath.Join(s.Dir, digest(content))
 		var sent int64
-		// A reader whose size can't be detected.
+		// Wrap the content, so that Upload can't detect its size from the reader.
 		src := io.MultiReader(iotest.HalfReader(bytes.NewReader(content)))
 		if err := upload(t.Context(), c, src, int64(size), path, func(n int64) { sent = n }); err != nil {
 			t.Fatal(err)

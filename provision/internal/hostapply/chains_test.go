@@ -16,8 +16,8 @@ import (
 
 const (
 	// usersRules adds a user's own iptables rules, above the rules that jump to the Kubernetes
-	// chains. If iptables-save omits one of the user's rules, its output therefore gives the wrong
-	// rule numbers for the jumps.
+	// chains. The order matters: if iptables-save omits one of the user's rules, the jump rules
+	// appear at the wrong positions in its output.
 	usersRules = `iptables -P FORWARD DROP
 iptables -N mine
 iptables -A INPUT -s 192.0.2.1 -j DROP

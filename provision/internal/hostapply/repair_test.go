@@ -67,7 +67,7 @@ func podResult(id, name, namespace, capabilities string) string {
 		`"cniArgs":[["K8S_POD_NAME",%q],["K8S_POD_NAMESPACE","default"]],"capabilityArgs":{"dns":{},%s},"result":{"cniVersion":"1.0.0","ips":[{"address":"10.244.11.2/24"}]}}`, id, namespace, name, capabilities)
 }
 
-// moved remaps the system paths in a script into the host's directory.
+// The method moved remaps the system paths in a script into the host's directory.
 func (h repairedHost) moved(script string) string {
 	return strings.NewReplacer("/etc/", h.dir+"/etc/", "/run/", h.dir+"/run/", "/usr/local/", h.dir+"/usr/local/", "/var/lib/", h.dir+"/var/lib/", "/opt/", h.dir+"/opt/").Replace(script)
 }
@@ -147,8 +147,8 @@ func TestRepairRestoresMissingSettings(t *testing.T) {
 		t.Errorf("the plugin of host ports was run with\n%s\nwant\n%s", got, mapped)
 	}
 
-	// The repair keeps the lines around kinstall's block in /etc/hosts. It does not touch a block
-	// that lacks one of its marker lines, which needs manual repair.
+	// The repair keeps the lines around kinstall's block in /etc/hosts. If the block lacks a marker
+	// line, the repair fails and leaves the file unchanged.
 	h.write("etc/hosts", "10.0.0.1 before\n# BEGIN kinstall hosts\n10.88.0.11 old\n# END kinstall hosts\n\n10.0.0.2 after")
 	h.repair()
 	want := "10.0.0.1 before\n" + strings.TrimPrefix(all, "127.0.0.1 localhost\n") + "\n10.0.0.2 after\n"

@@ -70,8 +70,8 @@ func (n namespace) routes() []string {
 	return routes
 }
 
-// judge reads the routes in the namespace and compares them with r, as a plan does. It returns the
-// resulting change.
+// The method judge reads the routes in the namespace and compares them with r, as a plan does. It
+// returns the resulting change.
 func (n namespace) judge(r resource.StaticRoutes, record fact.Record) resource.Change {
 	n.t.Helper()
 	script, err := probe.Script(r.Queries(), "10.88.0.11")
