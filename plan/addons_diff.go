@@ -17,12 +17,14 @@ type addonJudge struct {
 	blocked  map[string]HealthFinding
 	changed  map[string]bool      // add-ons that have a change
 	expanded map[resource.ID]bool // the IDs of the objects that belong to Helm releases
-	// removed holds the steps that delete objects which a Helm release no longer contains.
+	// The field "removed" holds one deletion step for each object that a Helm release no longer
+	// contains.
 	removed []Item
-	// unrendered names an add-on whose chart could not be rendered, or is "".
+	// The field "unrendered" names an add-on whose chart could not be rendered, or is "".
 	unrendered string
-	// uncertain maps an API group to the name of an add-on whose chart is not finally rendered yet.
-	// During apply, that chart may produce more objects of the API group than the plan shows.
+	// The field "uncertain" maps an API group to the name of an add-on. That add-on's chart is
+	// rendered again during apply, and may then produce more objects of the API group than the plan
+	// shows.
 	uncertain map[string]string
 }
 
@@ -84,7 +86,7 @@ func (j *addonJudge) noteChanges(items ...Item) {
 	}
 }
 
-// block records the first reason why an add-on can't be applied.
+// The block method records the first reason why an add-on can't be applied.
 func (j *addonJudge) block(addon, cause, hint string) {
 	if _, known := j.blocked[addon]; !known {
 		j.blocked[addon] = HealthFinding{Host: Cluster, Summary: fmt.Sprintf("add-on %s is not applied: %s", addon, cause), Hint: hint}
@@ -102,7 +104,7 @@ func crdGroup(o resource.Object) string {
 // holds the objects from the chart's crds folders, which kinstall applies before the release. The
 // second result holds all other objects.
 //
-// The parameter earlier lists the items that precede the release in the delta.
+// The parameter "earlier" lists the items that precede the release in the delta.
 func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.ObjectIdentity]string) (crds, objects []Item) {
 	release, _ := item.Step.Resource.(resource.Release)
 	found, err := j.Observed.Cluster.Release(release.ID().Name())
@@ -249,8 +251,8 @@ func (j *addonJudge) extendGate(addon string, items []Item) {
 	gate, _ := step.Resource.(resource.Gate)
 	gate.Asks = slices.Clone(gate.Asks)
 	for _, item := range items {
-		// Skip the workloads that Helm applies. Helm may apply other workloads than the plan shows,
-		// so the release's own step reports them during apply.
+		// Skip the workloads that Helm applies. Helm's actual workloads may differ from the planned
+		// ones, so the release's own step reports them during apply.
 		if o, _ := item.Step.Resource.(resource.Object); o.Workload() && !o.ByHelm {
 			gate.Asks = append(gate.Asks, fact.Query{Kind: fact.KindWorkload, Name: o.ID().Name()})
 		}

@@ -20,7 +20,7 @@ func removedFrom(release Item, name string) Item {
 	return Item{Step: &Step{Host: Cluster, Resource: orphan, After: []StepID{release.Step.ID()}}, Change: &change}
 }
 
-// wantedObjects is an index of the Kubernetes objects that the inventory still has. It maps an
+// wantedObjects is an index of the Kubernetes objects that the inventory still defines. It maps an
 // object's UID or name to the step that manages the object.
 type wantedObjects struct {
 	byUID map[string]StepID
@@ -64,8 +64,8 @@ func (j *addonJudge) wantedBy(w wantedObjects, id resource.ID) StepID {
 }
 
 // prune plans the deletion of the Kubernetes objects and Helm releases that were removed from the
-// inventory (the orphans). It adds the deletions that belong to add-ons to the delta, and returns
-// the remaining orphans.
+// inventory (the orphans). It adds the add-ons' deletion steps to the delta, and returns the
+// remaining orphans.
 //
 // An object is not deleted if the inventory still has it under another ID. In that case, only the
 // old ID is removed from the state file, after the object's new step has run.

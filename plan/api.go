@@ -16,7 +16,7 @@ import (
 	"github.com/kinstall/kinstall/plan/rollout"
 )
 
-// This file exports the names that the packages below plan/internal define.
+// This file re-exports types, constants and functions from the packages below plan/internal.
 
 // Rule is a reason why one step waits for another.
 type Rule = order.Rule
@@ -36,7 +36,7 @@ type Departure = model.Departure
 // Observation is the observed state of one host.
 type Observation = model.Observation
 
-// Observed is the observed state of all hosts and of the cluster's API.
+// The type Observed holds the observed state of all hosts and of the cluster's API.
 type Observed = model.Observed
 
 // Item is a step together with the change that the step needs.
@@ -149,8 +149,8 @@ const (
 	DockerUnit = layout.DockerUnit
 )
 
-// Rendered returns the key under which OperatorFiles lists an add-on's rendered chart. The key is
-// not the chart's path, because two add-ons may use the same chart.
+// The function Rendered returns the key under which OperatorFiles lists an add-on's rendered chart.
+// The key is not the chart's path, because two add-ons may use the same chart.
 //
 // Compile reads only the first line of the content that it gets for this key. It stores a
 // fingerprint of that line in the apply history, which then shows whether the chart has changed.
@@ -217,8 +217,8 @@ func AuthorityNames() []string {
 	return layout.AuthorityNames()
 }
 
-// Reached describes how an inventory's pods reach the pods on other hosts, or returns "" if that is
-// unknown.
+// The function Reached returns a description of how an inventory's pods reach the pods on other
+// hosts. It returns "" if that is unknown.
 func Reached(inv *inventory.Inventory) string {
 	return model.Reached(inv)
 }

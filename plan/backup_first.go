@@ -95,9 +95,9 @@ func (d *Delta) riskyChange() (label, text string) {
 	return "", ""
 }
 
-// backupHost chooses the etcd host that takes the snapshot. If there is none, host is "" and
-// whyNone gives the reason. The etcd leader gets no preference, because a leader election would
-// then change the choice and invalidate a saved plan.
+// backupHost chooses the etcd host that takes the snapshot. If there is none, the first result is
+// "" and the second result gives the reason. The etcd leader gets no preference, because a leader
+// election would then change the choice and invalidate a saved plan.
 func (d *Delta) backupHost() (host, whyNone string) {
 	inv := d.Plan.Inventory
 	if !inv.Backup.Enabled {

@@ -42,7 +42,8 @@ func (d *Delta) retiredKeys() []DestructiveChange {
 	return append(all, destructiveFor(secrets, ImpactCredentials, "shared secrets on the hosts are replaced: %s", "")...)
 }
 
-// overwrites reports whether an item replaces an existing file's content, and not only its mode.
+// The function "overwrites" reports whether an item replaces an existing file's content, and not
+// only its mode.
 func overwrites(item Item, wantedSHA256 string) bool {
 	return item.Change.Evidence != "" && item.Change.Evidence != wantedSHA256
 }

@@ -57,8 +57,8 @@ func (d *Delta) outageCause(item Item) string {
 	return ""
 }
 
-// restarts reports whether an item restarts a process. An update of a static pod counts if the
-// content of its manifest changes, because the kubelet then restarts the pod.
+// The function "restarts" reports whether an item restarts a process. An update of a static pod
+// counts if the content of its manifest changes, because the kubelet then restarts the pod.
 func restarts(item Item) bool {
 	if _, pod := item.Step.Resource.(resource.StaticPod); pod && item.Change.Action == resource.Update {
 		return item.Change.Text != nil || len(item.Change.Fields) == 0

@@ -21,13 +21,14 @@ type Delta struct {
 	Observed    Observed
 	Items       []Item // every step of every reachable host, changed or not
 	Unreachable map[string]error
-	// Later lists the changes that are postponed because of unreachable hosts. See
+	// The field Later lists the changes that are postponed because of unreachable hosts. See
 	// Plan.SkipUnreachable.
 	Later    []Postponed
 	Problems []Problem
 	// Risks are warnings to review before an apply.
 	Risks []Problem
-	// Disruptions are the setting changes that can cause harm. Destructive includes them.
+	// Disruptions lists the changed inventory settings that can cause harm. The result of
+	// Delta.Destructive includes them.
 	Disruptions []Disruption
 	// Health lists defects of the running cluster, and checks that could not run.
 	Health []HealthFinding
@@ -36,9 +37,9 @@ type Delta struct {
 	BlockedAddons []string
 	// Upgrade describes the version changes. It is nil if no version changes.
 	Upgrade *Upgrade
-	// Leaving lists the hosts that are being removed.
+	// The field Leaving lists the hosts that are being removed.
 	Leaving []Departure
-	// Turns lists the rolling updates. Each Turn updates one service on one host.
+	// The field Turns lists the rolling updates. Each Turn updates one service on one host.
 	Turns []Turn
 
 	restores    []resource.EtcdRestore   // one for each etcd member; nil without a restore
@@ -111,7 +112,7 @@ func (p *Plan) newDelta(observed Observed, shared fact.State) *Delta {
 // lists and that the plan no longer has. The first result holds the orphans that carry pod traffic,
 // and the second result holds the rest.
 //
-// The parameter expanded lists the objects of Helm releases. They are not orphans, although the
+// The parameter "expanded" lists the objects of Helm releases. They are not orphans, although the
 // plan has no steps for them.
 func (d *Delta) findOrphans(shared fact.State, expanded map[resource.ID]bool) (network, other []Item) {
 	p, observed := d.Plan, d.Observed
@@ -148,7 +149,7 @@ func (d *Delta) findOrphans(shared fact.State, expanded map[resource.ID]bool) (n
 		})
 	}
 	if !p.limited { // excluded hosts may still use cluster-wide resources
-		// Skip Node objects. The ordering rule remove-hosts deletes a Node object when it removes
+		// Skip Node objects. The ordering rule "remove-hosts" deletes a Node object when it removes
 		// the node's host.
 		collect(Cluster, shared, func(id resource.ID) bool {
 			return model.IsClusterWide(id) && id.Kind() != resource.KindNode && !expanded[id]
@@ -158,14 +159,14 @@ func (d *Delta) findOrphans(shared fact.State, expanded map[resource.ID]bool) (n
 }
 
 // madeByDaemonSet reports whether a resource on a host was created by one of the DaemonSets that
-// kinstall deploys. The parameter shared is the cluster-wide state that the control-plane nodes
+// kinstall deploys. The parameter "shared" is the cluster-wide state that the control-plane nodes
 // store.
 func madeByDaemonSet(id resource.ID, shared fact.State) bool {
 	_, flannel := shared.Record(string(layout.FlannelDaemonSet))
 	return id.Kind() == resource.KindPolicyRules || flannel && model.CarriesPods(id) && model.Describe(id).Remade
 }
 
-// unreachable returns the plan's hosts that could not be observed, with the errors.
+// The method "unreachable" returns the plan's hosts that could not be observed, with the errors.
 func (p *Plan) unreachable(observed Observed) map[string]error {
 	unreachable := map[string]error{}
 	for _, host := range p.Hosts() {
@@ -252,10 +253,10 @@ type Summary struct {
 	HostsUnchanged int `json:"hosts_unchanged"`
 	Hosts          int `json:"hosts"`
 	Unreachable    int `json:"unreachable"`
-	// Later is the number of changes that wait for unreachable hosts.
+	// The field Later is the number of changes that wait for unreachable hosts.
 	Later int `json:"later"`
-	// Cluster counts the changes to Kubernetes objects and etcd keys. Operator counts the changes
-	// on the local machine. Neither belongs to a host.
+	// These fields count the changes that belong to no host. The field Cluster counts changes to
+	// Kubernetes objects and etcd keys. The field Operator counts changes on the local machine.
 	Cluster  int `json:"cluster"`
 	Operator int `json:"operator"`
 }

@@ -42,8 +42,8 @@ func (p *Plan) StoredQueries(observed Observed) []fact.Query {
 	return queries
 }
 
-// keyholders returns the encryption keys of each reachable control-plane node, and any problems
-// with their configuration files.
+// The keyholders method returns the encryption keys of each reachable control-plane node, and any
+// problems with their configuration files.
 func (p *Plan) keyholders(observed Observed) (holders []keyring.Holder, problems []Problem) {
 	for _, h := range p.Inventory.With(inventory.RoleMaster) {
 		o, ok := observed.Hosts[h.Name]

@@ -146,10 +146,10 @@ func (d *Delta) prepareEtcdStart(item Item) {
 	}
 	inv, host := d.Plan.Inventory, item.Step.Host
 	facts := d.Observed.Facts(host)
-	// A restore makes etcd older than the existing snapshots on purpose. Mark those snapshots as an
-	// earlier history, so that they are not reported as lost data. Do the same for a host that
-	// rejoins etcd with snapshots that don't match the database, because the host may have missed a
-	// restore.
+	// A restore makes etcd older than the existing snapshots on purpose. List those snapshots in
+	// the file .earlier-history, so that later plans do not report data loss. Do the same for a
+	// host that rejoins etcd with snapshots that don't match the database, because the host may
+	// have missed a restore.
 	abandons := d.Plan.restores != nil
 	for _, h := range histories(inv, d.Observed) {
 		if why, _ := h.divergence(d.Observed.Cluster); h.host == host && (abandons || why != "" && d.addsEtcdHost(host)) {

@@ -54,7 +54,8 @@ type hostHistory struct {
 	count           int64
 }
 
-// histories describes the newest snapshot of each etcd host. Hosts without a snapshot are left out.
+// The histories function describes the newest snapshot of each etcd host. Hosts without a snapshot
+// are left out.
 func histories(inv *inventory.Inventory, observed Observed) []hostHistory {
 	var all []hostHistory
 	for _, host := range inv.With(inventory.RoleEtcd) {
@@ -90,9 +91,9 @@ func HistoryQueries(inv *inventory.Inventory, observed Observed) []fact.Query {
 	return nil
 }
 
-// divergence returns the evidence that etcd's database has lost data since the host's newest
-// snapshot, or "" if there is no such evidence. The second result is false if etcd's answers are
-// not enough to decide.
+// The divergence method returns the evidence that etcd's database has lost data since the host's
+// newest snapshot, or "" if there is no such evidence. The second result is false if etcd's answers
+// are not enough to decide.
 func (h hostHistory) divergence(cluster fact.Set) (why string, checked bool) {
 	found, err := cluster.EtcdMembers()
 	switch {
@@ -118,7 +119,7 @@ func (h hostHistory) divergence(cluster fact.Set) (why string, checked bool) {
 // CheckEtcdHistory reports a problem if etcd's database has lost data that the hosts' snapshots
 // contain.
 //
-// The parameter cluster holds etcd's answers. They must be newer than the hosts' facts, or a
+// The parameter "cluster" holds etcd's answers. They must be newer than the hosts' facts, or a
 // snapshot that was taken in between would look like lost data. The second result is false if an
 // answer is missing.
 func (d *Delta) CheckEtcdHistory(cluster fact.Set) (problems []Problem, checked bool) {
@@ -157,8 +158,8 @@ func (d *Delta) CheckEtcdHistory(cluster fact.Set) (problems []Problem, checked 
 	return []Problem{{Host: Cluster, Summary: fmt.Sprintf("etcd's database has lost data that the snapshot %s on %s has: %s", newest.snapshot, newest.host, cause), Hint: hint}}, true
 }
 
-// EtcdHistoryUnchecked reports whether the hosts have snapshots that the plan could not
-// compare with etcd's database.
+// EtcdHistoryUnchecked reports whether the hosts have snapshots that the plan could not compare
+// with etcd's database.
 func (d *Delta) EtcdHistoryUnchecked() bool {
 	_, checked := d.CheckEtcdHistory(d.Observed.Cluster)
 	return !checked
@@ -228,7 +229,8 @@ func (d *Delta) restoreHint(host, name string) string {
 		host, login, quoted(quoted(path.Join(inv.Backup.Directory, name))), name, quoted(inv.Path)) // the path is quoted twice: for the local shell and for the remote shell
 }
 
-// quoted quotes a word for a shell. A word with a line break becomes an empty word.
+// The function "quoted" escapes a word for use in a shell command. It returns an empty shell word
+// if the word contains a line break.
 func quoted(word string) string {
 	text, err := templates.ShellWord(word)
 	if err != nil {

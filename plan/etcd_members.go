@@ -53,8 +53,8 @@ func (p *Plan) ElsewhereAsked() []string {
 	})
 }
 
-// Elsewhere returns the hosts that have this role and that -limit excludes, in inventory order. The
-// role "" matches all hosts.
+// The method Elsewhere returns the hosts that -limit excludes and that have the given role, in
+// inventory order. The role "" matches all hosts.
 func (p *Plan) Elsewhere(role string) []string {
 	var names []string
 	for _, h := range p.Inventory.Hosts {
@@ -299,8 +299,8 @@ func checkNewEtcdCluster(p *Plan, observed Observed, begun map[string]bool) []Pr
 }
 
 // initialClusterOf returns the member list ("NAME=URL, ...") that a host's etcd was bootstrapped
-// with, if that list differs from the set in wanted. It returns "" if the list is the same or
-// unknown.
+// with, if that list differs from the given set of members. It returns "" if the list is the same
+// or unknown.
 func initialClusterOf(facts fact.Set, wanted map[string]bool) string {
 	members := model.FlagIn(facts, layout.BootstrapFile, "ETCD_INITIAL_CLUSTER")
 	if members == "" {

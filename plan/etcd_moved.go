@@ -84,7 +84,9 @@ func (d *Delta) replaceAPIServersWithKubelets() {
 		if pod.Name == layout.APIServerPod && item.Change.Action == resource.Update && d.restartsTogether(item) {
 			pod.WithKubelet = true
 			item.Step.Resource = pod
-			if d.Upgrade == nil { // wait for the kubelet's own step, because systemd cancels one of two concurrent restarts; an upgrade sets its own order
+			// Wait for the kubelet's own step, which may restart the kubelet too. systemd would
+			// cancel one of two concurrent restarts. An upgrade orders these steps itself.
+			if d.Upgrade == nil {
 				item.Step.After = model.SortedIDs(append([]StepID{NewStepID(item.Step.Host, layout.UnitID(KubeletUnit))}, item.Step.After...))
 			}
 			item.Change.Reasons = append(item.Change.Reasons, resource.Reason{Cause: resource.Follows, Text: "restart: with the kubelet, which can't replace a pod while the API is down"})

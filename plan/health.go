@@ -16,7 +16,7 @@ type HealthFinding struct {
 	Host    string `json:"host"` // or "(cluster)"
 	Summary string `json:"summary"`
 	Hint    string `json:"hint,omitempty"`
-	// Unknown is true if the check could not run. The summary says why.
+	// The field Unknown is true if the check could not run. The summary says why.
 	Unknown bool `json:"unknown,omitempty"`
 	// Repair is the step of this plan that repairs the defect, if there is one.
 	Repair StepID `json:"repair,omitempty"`
@@ -39,7 +39,7 @@ func healthQueries(inv *inventory.Inventory) []fact.Query {
 type healthJudge struct {
 	*Delta
 	found fact.Health
-	items map[StepID]*Item // built on first use by the method item
+	items map[StepID]*Item // built by the first call of healthJudge.item
 }
 
 // checkHealth adds the health findings and their repairs to the delta. It must run after diffSteps,
@@ -58,7 +58,8 @@ func (d *Delta) checkHealth() {
 			fmt.Sprintf("fix the pods behind its Service: %s. If the extension was uninstalled, remove the registration, and its API with it: `kubectl delete apiservice %s`", describeService(api.Service), api.Name))
 	}
 	for _, u := range j.found.Unchecked {
-		// The plan already lists unreachable hosts.
+		// Skip a check that depends only on unreachable nodes, because the plan already lists
+		// those.
 		if len(u.Nodes) == 0 || slices.ContainsFunc(u.Nodes, func(node string) bool { return d.Unreachable[node] == nil }) {
 			j.unknown(Cluster, u.What, u.Why, "fix the cause and run the command again")
 		}
@@ -82,8 +83,8 @@ func (j *healthJudge) unknown(host, what, why, hint string) {
 	j.Health = append(j.Health, HealthFinding{Host: host, Summary: "could not check " + what + ": " + why, Hint: hint, Unknown: true})
 }
 
-// item returns the delta's item for a step, or nil. The index of all items is large, so it is built
-// on the first call. For a healthy cluster, there is no call.
+// The item method returns the delta's item for a step, or nil. The index of all items is large, so
+// it is built on the first call. A healthy cluster never needs the index.
 func (j *healthJudge) item(id StepID) *Item {
 	if j.items == nil {
 		j.items = j.byStep()

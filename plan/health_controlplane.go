@@ -59,7 +59,8 @@ func (j *healthJudge) defaultRBAC() {
 	j.report(Cluster, summary, "restart an API server, which restores the default roles and bindings: `pkill kube-apiserver` on a control-plane node")
 }
 
-// controllers reports a controller manager or scheduler that is running but does not do its work.
+// The controllers method reports a controller manager or scheduler that is running but does not do
+// its work.
 func (j *healthJudge) controllers() {
 	if len(j.found.RBAC) > 0 {
 		return // missing RBAC rules are the likely cause, and are already reported
@@ -127,9 +128,9 @@ func (j *healthJudge) restartPod(item *Item, name, reason string) bool {
 	return true
 }
 
-// uptime returns the time since the most recent start of the given component, an API server or an
-// etcd member, on any host. The second result reports whether the component is running on at least
-// one host.
+// The uptime method returns the shortest uptime among all instances of the given component, all API
+// servers and all etcd members. The second result reports whether the component is running on at
+// least one host.
 func (j *healthJudge) uptime(component string) (uptime time.Duration, runs bool) {
 	uptime = math.MaxInt64
 	for _, h := range j.Plan.Inventory.With(inventory.RoleMaster) {

@@ -120,8 +120,8 @@ func (j *healthJudge) dnsService() {
 	}
 }
 
-// drifted reports whether a step corrects drift, which is a change that someone made directly on
-// the cluster.
+// The method "drifted" reports whether a step corrects drift, which is a change that someone made
+// directly on the cluster.
 func (j *healthJudge) drifted(step StepID) bool {
 	item := j.item(step)
 	return item != nil && slices.ContainsFunc(item.Change.Reasons, func(r resource.Reason) bool { return r.Cause == resource.Drift })
@@ -138,9 +138,9 @@ func (j *healthJudge) coreDNS() {
 			j.report(Cluster, denied, "check your authorizers: `kubectl auth can-i -A "+j.found.DNSDenied+" --as system:serviceaccount:kube-system:coredns` shows the reason")
 		}
 	}
-	// Ignore requests of CoreDNS that the API server rejected before the last restart of an API
-	// server or of the pod's kubelet. The restart may have fixed the cause, because a restarted
-	// kubelet gives its pods new tokens.
+	// Ignore an authentication failure of CoreDNS if an API server or the pod's kubelet has
+	// restarted since then. The restart may have fixed the cause, because a restarted kubelet gives
+	// its pods new tokens.
 	i := slices.IndexFunc(j.found.DNSRejected, func(pod fact.RejectedPod) bool {
 		uptime, _ := j.uptime(layout.APIServerPod)
 		return pod.Age <= min(uptime, j.unitUptime(pod.Node, KubeletUnit))

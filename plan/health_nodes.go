@@ -58,7 +58,7 @@ func nodeHealthQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query 
 	return queries
 }
 
-// nodes reports the nodes on which a new pod would not start.
+// The nodes method adds a health finding for each node that can't start new pods.
 func (j *healthJudge) nodes() {
 	inv := j.Plan.Inventory
 	for _, host := range j.Plan.index().HostNames {

@@ -87,8 +87,8 @@ func (d *Delta) storedHistory() storedHistory {
 // History describes the earlier applies that the hosts have recorded.
 type History struct {
 	Last *history.Apply // nil if none is recorded
-	// Undone are the changes of earlier applies that this delta would undo. If there are any, the
-	// inventory is outdated, or the user reverted it on purpose.
+	// The field Undone lists the changes of earlier applies that this delta would undo. If there
+	// are any, the inventory is outdated, or the user reverted it on purpose.
 	Undone []history.Undo
 	Err    error // why the history is unknown
 }
@@ -126,11 +126,11 @@ func (d *Delta) leavesOut(host string) bool {
 	return host != "" && (d.Plan.limited && !d.Plan.index().Covers(host) || d.Plan.skips && d.Unreachable[host] != nil)
 }
 
-// Run identifies one execution of a delta.
+// A Run identifies one execution of a delta.
 type Run struct {
 	By        string // "anna@laptop"
 	Time      time.Time
-	Inventory string // its absolute path
+	Inventory string // absolute path of the inventory file
 }
 
 // HistoryFile is the new content of fact.HistoryPath and the hosts to write it to.

@@ -24,7 +24,7 @@ type app struct {
 	resumeCommand string             // the command that resumes an interrupted run; "" for the same command
 
 	mu     sync.Mutex
-	notice func(string) // if set, prints messages through the progress display
+	notice func(string) // prints through the progress display; nil if there is none
 	phase  phase
 
 	interrupted bool // true after a signal has canceled the command's context

@@ -105,8 +105,8 @@ func (a *app) apply(c *cli.Context) error {
 		return err
 	}
 	if s.delta.Summary().Changes() == 0 {
-		// Run Apply although there are no changes. It records on each host that kinstall manages
-		// the resources that are already up to date.
+		// Run Apply although there are no changes. Apply adds the resources that are already up to
+		// date to each host's state file, which marks them as managed by kinstall.
 		report, err := s.fleet.Apply(c.Context, s.delta, func(provision.Event) {})
 		if err == nil && c.Bool("json") {
 			err = a.event(newReportEvent(s.delta, report))
@@ -234,7 +234,8 @@ func (a *app) reportResult(c *cli.Context, file string, approved *approvedPlan, 
 	}
 }
 
-// panicked reports whether a step failed with a panic, and stores the first panic in fault.
+// The function panicked reports whether a step failed with a panic, and stores the first panic in
+// fault.
 func panicked(report *provision.Report, fault **panics.Error) bool {
 	for _, r := range report.Results {
 		if r.Kind == provision.Failed && errors.As(r.Err, fault) {
@@ -272,14 +273,15 @@ func (a *app) event(event any) error {
 	return encoder.Encode(event)
 }
 
-// ask prints a question and reads one line. It returns an error unless the line equals the wanted
-// argument, so that an accidental keypress cannot start changes on hosts.
+// The ask method prints a question and reads one line. It returns an error unless the line is
+// exactly the expected answer, so that an accidental keypress cannot start changes on hosts.
 func (a *app) ask(ctx context.Context, question, wanted string) error {
 	fmt.Fprint(a.out, question)
 	answer := make(chan string, 1)
 	go func() {
 		line, err := bufio.NewReader(a.in).ReadString('\n')
-		if err != nil { // end of input counts as no answer; end the prompt's line
+		// Treat the end of the input as an empty answer, and finish the line of the prompt.
+		if err != nil {
 			line = ""
 			fmt.Fprintln(a.out)
 		}

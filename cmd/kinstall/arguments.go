@@ -149,7 +149,7 @@ func assignments(c *cli.Command, words []string) (map[string]string, error) {
 	return values, nil
 }
 
-// list splits comma-separated flag values into one list, and drops empty elements.
+// The list function splits comma-separated flag values into one list, and drops empty elements.
 func list(words []string) []string {
 	var parts []string
 	for _, word := range words {

@@ -14,7 +14,7 @@ import (
 )
 
 // pkiCheckTimeout is how long checkPKI waits for the control-plane nodes. The commands that call
-// checkPKI can continue without an answer.
+// checkPKI can continue even if no node responds.
 const pkiCheckTimeout = 10 * time.Second
 
 // pkiError turns the result of plan.Plan.CheckPKI into the error that ends a command.

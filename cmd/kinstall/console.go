@@ -7,14 +7,15 @@ import (
 	"time"
 )
 
-// console is a command's standard streams, environment and clock.
+// A console holds a command's standard streams, environment and clock.
 type console struct {
 	in       io.Reader
 	out, err io.Writer
 	// Whether each stream is a terminal.
 	inTerminal, outTerminal, errTerminal bool
 	size                                 func() (width, height int, err error) // returns the size of the terminal on standard output
-	// password prompts on the terminal without echo. It is nil if there is no terminal.
+	// The password function prompts on the terminal without echo. It is nil if there is no
+	// terminal.
 	password func(prompt string) (string, error)
 	environ  []string // KEY=VALUE
 	now      func() time.Time
@@ -44,13 +45,14 @@ func (c console) getenv(key string) string {
 	return ""
 }
 
-// color reports whether to use color on a stream. The stream must be a terminal that supports
-// color, and neither -no-color nor NO_COLOR (https://no-color.org) may be set.
+// The color method reports whether to use color on a stream. The stream must be a terminal that
+// supports color, and neither -no-color nor NO_COLOR (https://no-color.org) may be set.
 func (c console) color(terminal, noColor bool) bool {
 	return terminal && !noColor && c.getenv("NO_COLOR") == "" && c.getenv("TERM") != "dumb"
 }
 
-// status shows a temporary status line on a terminal. The returned function erases the line.
+// The status method shows a temporary status line on a terminal. The returned function erases the
+// line.
 func (c console) status(text string) (done func()) {
 	if !c.errTerminal || !c.outTerminal || c.getenv("TERM") == "dumb" {
 		return func() {}

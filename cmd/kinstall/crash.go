@@ -30,8 +30,8 @@ func (a *app) printPanic(p *panics.Error) {
 	a.printNotice("Error: internal error in kinstall, not caused by the inventory or a host: " + render.Clean(text) + "; " + where + render.Clean(path))
 }
 
-// fault handles a panic in a background goroutine: it tells the run function to end the program. If
-// the program continued, other goroutines might wait forever for the failed goroutine.
+// The fault method handles a panic in a background goroutine: it tells the run function to end the
+// program. If the program continued, other goroutines might wait forever for the failed goroutine.
 func (a *app) fault(p *panics.Error) {
 	select {
 	case a.onPanic <- p:
@@ -39,7 +39,7 @@ func (a *app) fault(p *panics.Error) {
 	}
 }
 
-// crash reports a panic of a background goroutine.
+// The crash method reports a panic of a background goroutine.
 func (a *app) crash(p *panics.Error) {
 	a.mu.Lock()
 	stepsRunning := a.phase == applying

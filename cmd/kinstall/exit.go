@@ -47,7 +47,7 @@ func (e *exitError) Unwrap() error { return e.err }
 // Hint returns the suggested fix, or "".
 func (e *exitError) Hint() string { return e.hint }
 
-// silently returns an error that sets the exit code without printing a message.
+// The function silently returns an error that sets the exit code without printing a message.
 func silently(code int) error { return &exitError{code: code} }
 
 // usageError returns an error for an invalid command line, with a hint.

@@ -84,9 +84,9 @@ func (a *app) explain(c *cli.Context) error {
 	return a.page(b.Bytes(), !c.Bool("no-pager"))
 }
 
-// explainable returns the plan that the explain command describes. It loads a saved plan, or
-// computes a plan if the file is an inventory. It also returns a function that looks up a step's
-// scripts.
+// The explainable method returns the plan that the explain command describes. It loads a saved
+// plan, or computes a plan if the file is an inventory. It also returns a function that looks up a
+// step's scripts.
 func (a *app) explainable(c *cli.Context, file string) (*render.Document, func(plan.StepID) *render.ScriptTable, error) {
 	p, err := openPlan(c)
 	if err != nil {
@@ -129,9 +129,9 @@ func scriptsOf(d *plan.Delta, only plan.StepID) *render.ScriptTable {
 	return table
 }
 
-// named converts a step name from the command line to a step ID. IDs contain "(cluster)" or
-// "(operator)", but parentheses must be quoted in a shell. Users may therefore type "cluster",
-// "operator" or "workstation" instead, unless a host has that name.
+// The function "named" converts a step name from the command line to a step ID. IDs contain
+// "(cluster)" or "(operator)", but parentheses must be quoted in a shell. Users may therefore type
+// "cluster", "operator" or "workstation" instead, unless a host has that name.
 func named(doc *render.Document, step string) plan.StepID {
 	host, of, _ := strings.Cut(step, "/")
 	for word, place := range map[string]string{"cluster": plan.Cluster, "operator": plan.Operator, "workstation": plan.Operator} {
@@ -176,7 +176,7 @@ func unknownStep(doc *render.Document, file, step string) error {
 }
 
 // spokenSteps returns the names of all steps as a user types them, with "cluster" and "operator"
-// not in parentheses. The function named converts such a name back to an ID.
+// not in parentheses. The function "named" converts such a name back to an ID.
 func spokenSteps(doc *render.Document) []string {
 	var names []string
 	for _, id := range doc.Steps() {

@@ -14,8 +14,8 @@ import (
 // fewer parallel connections already saturate the workstation's network.
 const maxParallelism = 1024
 
-// shared is the category of the flags that many commands have in common. The help lists them below
-// the command's own flags.
+// The constant "shared" is the category of the flags that many commands have in common. The help
+// lists them below the command's own flags.
 const shared = "Shared flags"
 
 // inventoryFlags returns the flags that set an inventory's variables and artifact source.

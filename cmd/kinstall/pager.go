@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// page shows text through $PAGER or less, as git does. By default it sets LESS=FRX, so that less
-// exits at once if the text fits on one screen. page writes the text directly to standard output if
-// the second argument is false, or if there is no terminal or no pager.
+// The page method shows text through $PAGER or less, as git does. By default it sets LESS=FRX, so
+// that less exits at once if the text fits on one screen. The text goes directly to standard output
+// if the argument "wanted" is false, or if there is no terminal or no pager.
 func (a *app) page(text []byte, wanted bool) error {
 	pager := a.pager()
 	if !wanted || pager == "" {

@@ -18,7 +18,7 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// Limits for the printed output of a failed command and for lists. The JSON report has no limits.
+// These limits shorten the logs and lists in the text report. The JSON report is never shortened.
 const (
 	maxStderrLines = 20 // lines of a failed command's standard error
 	maxLogLines    = 8  // log lines of a failing process
@@ -263,8 +263,8 @@ func listSteps(items []plan.Item) string {
 	return strings.Join(lines, "\n")
 }
 
-// blockedSteps maps each failed step to the steps that it blocked. stopped lists the steps that
-// were skipped for another reason, such as an interrupt.
+// blockedSteps maps each failed step to the steps that it blocked. The second result lists the
+// steps that were skipped for another reason, such as an interrupt.
 func blockedSteps(report *provision.Report) (blocked map[plan.StepID][]plan.Item, stopped []plan.Item) {
 	results := map[plan.StepID]provision.Result{}
 	for _, r := range report.Results {

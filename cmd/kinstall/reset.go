@@ -57,7 +57,7 @@ type resetOptions struct {
 
 func (r resetOptions) how() resource.Reset { return resource.Reset{Packages: r.packages} }
 
-// split returns the inventory of the remaining hosts, and the hosts to reset.
+// The split method returns the inventory of the remaining hosts, and the hosts to reset.
 func (r resetOptions) split(inv *inventory.Inventory) (remaining *inventory.Inventory, leaving []inventory.Host, err error) {
 	if len(r.hosts) == 0 {
 		return inv, nil, nil
@@ -85,7 +85,7 @@ func (a *app) reset(c *cli.Context) error {
 	}
 	description := "kinstall reset"
 	if c.Bool("dry-run") {
-		description = "" // without a description, survey does not lock the hosts
+		description = "" // a.survey locks the hosts only if it gets a description
 	}
 	s, err := a.survey(c, r, description)
 	if err != nil {

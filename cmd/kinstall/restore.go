@@ -59,7 +59,7 @@ If etcd has lost its quorum, or most members have new addresses, use -from.`,
 	}
 }
 
-// without returns the flags that do not have one of the given names.
+// The function "without" returns the flags, except those with the given names.
 func without(flags []cli.Flag, names ...string) []cli.Flag {
 	var rest []cli.Flag
 	for _, f := range flags {
@@ -112,7 +112,7 @@ func (a *app) restore(c *cli.Context) error {
 	r.restore, r.Restores = backup, backup.Path
 	description := "kinstall restore"
 	if out != "" {
-		description = "" // without a description, survey does not lock the hosts
+		description = "" // a.survey locks the hosts only if it gets a description
 	}
 	s, err := a.survey(c, r, description)
 	if err != nil {

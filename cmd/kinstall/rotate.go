@@ -44,7 +44,7 @@ command again.`,
 	}
 }
 
-// stages holds the heading of each rotation stage.
+// The stages map holds the heading of each rotation stage.
 var stages = map[resource.Stage]string{
 	resource.StageTrust:  "Stage 1 of 3: hosts trust the new %s in addition to the old one.",
 	resource.StageSign:   "Stage 2 of 3: signing switches to the new %s, and everything that the old one signed is reissued.",
@@ -68,7 +68,7 @@ func (a *app) rotate(c *cli.Context) error {
 	}
 	description := "kinstall rotate"
 	if c.Bool("dry-run") {
-		description = "" // without a description, survey does not lock the hosts
+		description = "" // a.survey locks the hosts only if it gets a description
 	}
 	r.rotate = args[1]
 	for done := false; !done; {

@@ -41,9 +41,9 @@ func nameFrom(dir, path string) string {
 	return path
 }
 
-// variables combines the variable values from the command line and the environment into one input
-// of a saved plan. The saved plan stores only a digest of this input, because the values may be
-// secret.
+// The variables function combines the variable values from the command line and the environment
+// into one input of a saved plan. The saved plan stores only a digest of this input, because the
+// values may be secret.
 func variables(r request, environ []string) []saved.Source {
 	lines := []string{"variables"}
 	for name, value := range r.vars {
@@ -164,9 +164,9 @@ func openPlan(c *cli.Context) (*approvedPlan, error) {
 	return &approvedPlan{path, p}, nil
 }
 
-// request returns the inventory path and the options with which the saved plan was created. A saved
-// plan does not store the values of -var and -bundle, so these come from the current command line,
-// which is the argument.
+// The request method returns the inventory path and the options with which the saved plan was
+// created. A saved plan does not store the values of -var and -bundle. They are copied from the
+// argument, which describes the current command line.
 func (p *approvedPlan) request(given request) request {
 	return request{file: p.Inventory, vars: given.vars, source: given.source, Options: p.Options}
 }

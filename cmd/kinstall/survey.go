@@ -27,7 +27,7 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// request holds the inputs of a plan. They come from the command line or from a saved plan.
+// A request holds the inputs of a plan. They come from the command line or from a saved plan.
 type request struct {
 	file   string // path of the inventory
 	vars   map[string]string
@@ -70,7 +70,7 @@ func requestFor(c *cli.Context, file string) (request, error) {
 	}}, err
 }
 
-// loaded is the result of reading an inventory.
+// The type "loaded" is the result of reading an inventory.
 type loaded struct {
 	inv     *inventory.Inventory
 	lock    *inventory.Lock
@@ -158,7 +158,7 @@ type diagnosticsEvent struct {
 	Diagnostics []inventory.JSONDiagnostic `json:"diagnostics"`
 }
 
-// survey holds a computed delta and the open connections to the observed hosts.
+// A survey holds a computed delta and the open connections to the observed hosts.
 type survey struct {
 	delta   *plan.Delta
 	brief   bool // if true, print only a summary of the plan and the progress; see isBrief
@@ -167,9 +167,9 @@ type survey struct {
 	close   func()         // releases the locks and closes the connections
 }
 
-// survey computes the pending changes: it loads and compiles the inventory, reads the state of the
-// hosts and compares the two. If description is not empty, survey first locks the hosts, and passes
-// description to fleet.Fleet.Lock.
+// The survey method computes the pending changes: it loads and compiles the inventory, reads the
+// state of the hosts and compares the two. If description is not empty, the method first locks the
+// hosts. The description names the command that holds the locks.
 func (a *app) survey(c *cli.Context, r request, description string) (*survey, error) {
 	ctx := c.Context
 	l := a.read(r)
@@ -399,7 +399,8 @@ func checkForget(c *cli.Context, inv *inventory.Inventory, forget []string) erro
 }
 
 // checkForgotten checks that each host in the -forget flag is a former host of the cluster. The
-// leaving argument lists the hosts that the cluster knows but that are no longer in the inventory.
+// argument "leaving" lists the hosts that the cluster knows but that are no longer in the
+// inventory.
 func checkForgotten(c *cli.Context, leaving []plan.Departure, forget []string) error {
 	var names []string
 	for _, l := range leaving {
@@ -456,7 +457,7 @@ func (a *app) printPlan(c *cli.Context, format render.Format, doc render.Documen
 }
 
 // blockingError returns an error if problems or unreachable hosts prevent the apply, and otherwise
-// nil. If only some hosts are unreachable, the error's hint suggests running commandLine with
+// nil. If at least one host is reachable, the error's hint suggests running commandLine with
 // -skip-unreachable.
 func blockingError(commandLine string, d *plan.Delta) error {
 	if n := len(d.Problems); n > 0 {

@@ -42,7 +42,7 @@ type backend struct {
 	bundle       func(context.Context, *inventory.Inventory, *inventory.Lock, *bundleDir) error
 }
 
-// prepared holds a compiled plan and the function that connects to its hosts.
+// The type "prepared" holds a compiled plan and the function that connects to its hosts.
 type prepared struct {
 	plan    *plan.Plan
 	sources []saved.Source         // the plan's inputs other than the inventory files
@@ -79,12 +79,12 @@ func realBackend() backend {
 		connect: func(inv *inventory.Inventory) connector { return connectTo(inv, nil, nil, false) }}
 }
 
-// check reads the local files that the inventory references, and validates the manifests and the
-// API server's configuration files. An unreadable file is only a warning, because a user who only
-// validates the inventory may not have that file.
+// The check function reads the local files that the inventory references, and validates the
+// manifests and the API server's configuration files. An unreadable file is only a warning, because
+// a user who only validates the inventory may not have that file.
 //
-// check adds the configuration files to the files map, so that diagnostics can quote their lines.
-// It leaves out files that may contain secrets.
+// The function also adds the configuration files to the map argument, so that diagnostics can quote
+// their lines. It leaves out files that may contain secrets.
 func check(ctx context.Context, inv *inventory.Inventory, files map[string]*hcl.File) hcl.Diagnostics {
 	var diags hcl.Diagnostics
 	contents := map[string][]byte{}
@@ -118,7 +118,7 @@ func renderCharts(ctx context.Context, inv *inventory.Inventory) hcl.Diagnostics
 			continue
 		}
 		_, err := addon.Read(ctx, a, plan.Rendered(a), inv.Cluster.Version, addon.FetchFrom(inv))
-		if refused, ok := errors.AsType[*hcl.Diagnostic](err); ok { // the function check reports other kinds of errors
+		if refused, ok := errors.AsType[*hcl.Diagnostic](err); ok { // other kinds of errors are reported by check()
 			diags = append(diags, refused)
 		}
 	}
@@ -145,7 +145,7 @@ func readOperatorFile(ctx context.Context, inv *inventory.Inventory, path string
 }
 
 // prepare compiles the inventory into a plan. It first opens the pki directory, and fetches the
-// artifact digests that the lock file lacks. If the advance parameter names a CA or key, the plan
+// artifact digests that the lock file lacks. If the parameter "advance" names a CA or key, the plan
 // includes the next stage of its rotation.
 func prepare(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock, secret passphrase, advance string) (*prepared, hcl.Diagnostics, error) {
 	pkiStore, err := openPKI(inv, secret)
@@ -289,8 +289,8 @@ func (f *realFleet) Look(ctx context.Context, d *plan.Delta, checks []resource.C
 	return (&provision.Executor{Fleet: f.Fleet}).Look(ctx, d, checks)
 }
 
-// login describes the user that a kubeconfig authenticates as. The zero value is an administrator,
-// whose certificate is valid for the inventory's cert_validity.
+// A login describes the user that a kubeconfig authenticates as. The zero value is an
+// administrator, whose certificate is valid for the inventory's cert_validity.
 type login struct {
 	user      string
 	groups    []string

@@ -10,9 +10,9 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// machines returns a lab machine for each host in an inventory. A machine has the host's name and
-// addresses, and a second network interface if the host has a tunnel address. The inventory is
-// loaded with the same variables that "lab exec" sets.
+// The machines function returns a lab machine for each host in an inventory. A machine has the
+// host's name and addresses, and a second network interface if the host has a tunnel address. The
+// inventory is loaded with the same variables that "lab exec" sets.
 func machines(l *lab.Lab, path string) ([]lab.Machine, error) {
 	files := map[string]*hcl.File{}
 	inv, _, diags := inventory.Load(path, inventory.Options{

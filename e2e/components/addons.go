@@ -14,7 +14,8 @@ const (
 	Traefik       = "docker.io/library/traefik:v3.7.13"
 )
 
-// traefikVersion is the newest patch on conda-forge. Its image gets the tag of the example add-on.
+// These are the versions to download from conda-forge. conda-forge lacks the Traefik patch release
+// that the example add-on uses, so an older binary is packaged under the add-on's image tag.
 const traefikVersion, helmVersion = "3.7.1", "4.2.0"
 
 // Helm is the path of the helm binary, relative to the mirror's directory.
@@ -25,7 +26,9 @@ func addonPieces() []piece {
 		addonPiece(MetricsServer, "/", "sigs.k8s.io/metrics-server", "/cmd/metrics-server"),
 		addonPiece(LocalPath, "/usr/local/bin/", "github.com/rancher/local-path-provisioner", ""),
 		condaPiece("traefik", traefikVersion, imageFile(Traefik), func(bin, to string) error {
-			const loader = "/lib64/ld-linux-x86-64.so.2" // traefik needs no shared library, but as a position-independent executable it needs the loader
+			// Traefik uses no shared libraries. It still needs the dynamic loader, because it is a
+			// position-independent executable.
+			const loader = "/lib64/ld-linux-x86-64.so.2"
 			img := binaryImage(Traefik, "/usr/local/bin/", "traefik", filepath.Join(bin, "traefik"))
 			img.layer = append(img.layer, entry{name: "lib64/", mode: 0o755}, entry{name: loader[1:], mode: 0o755, from: loader})
 			return img.write(to)

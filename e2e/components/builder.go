@@ -131,8 +131,8 @@ func (b *Builder) BuildDocker(ctx context.Context) (Mirror, error) {
 	return b.fill(ctx, []piece{dockerPiece(b.Versions, &debian{})})
 }
 
-// fill builds each piece (unit of building) that is not in the cache yet, and then links the files
-// of all the pieces into the mirror.
+// The fill method builds the components that are not in the cache yet. It then links the files of
+// all the given components into the mirror.
 func (b *Builder) fill(ctx context.Context, pieces []piece) (_ Mirror, err error) {
 	if runtime.GOOS != goos || runtime.GOARCH != goarch {
 		return Mirror{}, fmt.Errorf("components: build for %s/%s: only %s/%s is supported",
@@ -192,7 +192,8 @@ func (b *Builder) open(ctx context.Context) (*store, error) {
 	})
 }
 
-// build builds one piece, saves the result in the cache, and logs the progress.
+// The build method builds one component (a piece), saves the result in the cache, and logs the
+// progress.
 func (b *Builder) build(ctx context.Context, s *store, p piece) error {
 	b.logf("components: %s %s: building", p.name, p.version)
 	start := time.Now()

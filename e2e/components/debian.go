@@ -63,8 +63,8 @@ func (d *debian) download(ctx context.Context, w *workshop, dir, name string) er
 	return err
 }
 
-// upstream strips the epoch, the Debian revision and any repack suffix from a Debian version
-// (deb-version(7)): "1.1.5+ds1-1" becomes "1.1.5".
+// The upstream function strips the epoch, the Debian revision and any repack suffix from a Debian
+// version (deb-version(7)): "1.1.5+ds1-1" becomes "1.1.5".
 func upstream(version string) string {
 	if _, rest, ok := strings.Cut(version, ":"); ok {
 		version = rest

@@ -61,7 +61,7 @@ func (m goModule) goMod() string {
 	return b.String()
 }
 
-// build builds the programs and returns the folder that holds them.
+// The build method compiles the programs and returns the folder that holds them.
 func (m goModule) build(ctx context.Context, w *workshop) (string, error) {
 	dir, err := w.mkdir("module")
 	if err != nil {

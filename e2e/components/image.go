@@ -43,9 +43,9 @@ func binaryImage(tag, dir, program, from string) image {
 	}
 }
 
-// write stores the image as a reproducible docker-archive, the format of `docker save`, `docker
-// load` and `ctr images import`. The layer is compressed, because it is sent to every host over
-// SSH.
+// The write method stores the image as a reproducible docker-archive, the format of `docker save`,
+// `docker load` and `ctr images import`. The layer is compressed, because it is sent to every host
+// over SSH.
 func (i image) write(path string) (err error) {
 	tag, err := name.NewTag(i.tag, name.StrictValidation)
 	if err != nil {

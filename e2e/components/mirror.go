@@ -63,7 +63,8 @@ func (m Mirror) check(f File) error {
 	return nil
 }
 
-// expected returns the digest that f must have. The argument is the content of f's checksum file.
+// The method "expected" returns the digest that f must have. The argument is the content of f's
+// checksum file.
 func (f File) expected(sums string) (string, error) {
 	if f.bare {
 		return validDigest(strings.TrimSpace(sums))
@@ -77,7 +78,7 @@ func (f File) expected(sums string) (string, error) {
 	return "", fmt.Errorf("%s does not list %s", path.Base(f.Checksum), path.Base(f.Path))
 }
 
-// line returns the text that f's checksum file must contain for the given digest.
+// The line method returns the text that f's checksum file must contain for the given digest.
 func (f File) line(digest string) string {
 	if f.bare {
 		return digest

@@ -37,7 +37,8 @@ type piece struct {
 // checksum files, archives or images, so that everything is rebuilt.
 const storeRevision = 1
 
-// key returns the piece's readable cache key, which changes whenever the output could change.
+// The key method returns the piece's readable cache key, which changes whenever the output could
+// change.
 func (p piece) key() (string, error) {
 	recipe, err := json.Marshal(struct {
 		Name, Version   string
@@ -52,7 +53,7 @@ func (p piece) key() (string, error) {
 	return p.name + "-" + p.version + "-" + hex.EncodeToString(sum[:6]), nil
 }
 
-// stamp lists the output files of a build. It is written after all these files, so its presence
+// A stamp lists the output files of a build. It is written after all these files, so its presence
 // shows that the build is complete.
 type stamp struct {
 	Key   string            `json:"key"`
@@ -68,8 +69,8 @@ func (s status) of(info fs.FileInfo) bool {
 	return info.Mode().IsRegular() && info.Size() == s.Size && info.ModTime().Equal(s.ModTime)
 }
 
-// intact reports whether every file still has the size and modification time that it had after the
-// build. It does not read the files; Mirror.Check does that.
+// The intact method reports whether every file still has the size and modification time that it had
+// after the build. It does not read the files; Mirror.Check does that.
 func (s stamp) intact(dir string) bool {
 	if len(s.Files) == 0 {
 		return false
@@ -91,7 +92,7 @@ func (s stamp) size() int64 {
 	return n
 }
 
-// store manages the builder's files in the lab's cache directory. An open store holds a lock, so
+// A store manages the builder's files in the lab's cache directory. An open store holds a lock, so
 // that only one builder uses these files at a time.
 //
 //	mirror/                          the mirror, hard links into pieces
@@ -159,7 +160,8 @@ func (s *store) own(elements ...string) string {
 	return filepath.Join(append([]string{s.dir, "components"}, elements...)...)
 }
 
-// piece returns the directory of a piece. The caller must have checked that p.key() succeeds.
+// The piece method returns the cache directory of p. The caller must have checked that p.key()
+// succeeds.
 func (s *store) piece(p piece) string {
 	key, err := p.key()
 	if err != nil {
@@ -168,8 +170,8 @@ func (s *store) piece(p piece) string {
 	return s.own("pieces", key)
 }
 
-// stamp reads stamp.json, which lists the files of the piece's completed build. If that file is
-// missing or invalid, the result is empty, so that the piece is rebuilt.
+// The stamp method reads stamp.json, which lists the files of the piece's completed build. If that
+// file is missing or invalid, the result is empty, so that the piece is rebuilt.
 func (s *store) stamp(p piece) (stamp, error) {
 	key, err := p.key()
 	if err != nil {
@@ -189,7 +191,8 @@ func (s *store) stamp(p piece) (stamp, error) {
 	return st, nil
 }
 
-// build builds the piece in a temporary directory, and moves it into place when it is complete.
+// The build method builds the piece in a temporary directory, and moves it into place when it is
+// complete.
 func (s *store) build(ctx context.Context, p piece) (_ stamp, err error) {
 	key, err := p.key()
 	if err != nil {
@@ -231,7 +234,8 @@ func (s *store) build(ctx context.Context, p piece) (_ stamp, err error) {
 	return st, nil
 }
 
-// seal marks a build as complete. It writes the checksum files first, and stamp.json last.
+// The seal function marks a build as complete. It writes the checksum files first, and stamp.json
+// last.
 func seal(key, dir string, files []File) (stamp, error) {
 	st := stamp{Key: key, Files: map[string]status{}}
 	note := func(name string) error {

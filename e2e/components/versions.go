@@ -13,10 +13,10 @@ type Versions struct {
 	CNI        string // the CNI project's plugins
 	CoreDNS    string
 	Pause      string // the tag of the pod sandbox image
-	Runc       string // must match the runc version that Debian packages
+	Runc       string // must match the version of Debian's runc package
 	Flannel    string
 	KubeRouter string
-	Docker     string // must match the Docker version that Debian packages
+	Docker     string // must match the version of Debian's docker.io package
 }
 
 // PreviousKubernetes is a Kubernetes release that is one minor version older than the default.

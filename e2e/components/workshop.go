@@ -23,7 +23,7 @@ type workshop struct {
 	log   io.Writer // receives the output of commands
 }
 
-// lay creates the work directory and the parent directories of the output files.
+// The lay method creates the work directory and the parent directories of the output files.
 func (w *workshop) lay(files []File) error {
 	if err := os.MkdirAll(w.dir, 0o755); err != nil {
 		return err
@@ -38,7 +38,7 @@ func (w *workshop) lay(files []File) error {
 	return nil
 }
 
-// file returns the output path of a file, given its path in the mirror.
+// The file method returns the output path of a file, given its path in the mirror.
 func (w *workshop) file(path string) string {
 	return filepath.Join(w.files, filepath.FromSlash(path))
 }
@@ -63,8 +63,9 @@ type command struct {
 	argv []string
 }
 
-// run runs a command and returns its standard output. Standard output and standard error are also
-// written to the log. When ctx is canceled, the command's process group receives SIGTERM.
+// The run method executes a command and returns its standard output. Standard output and standard
+// error are also written to the log. When ctx is canceled, the command's process group receives
+// SIGTERM.
 func (w *workshop) run(ctx context.Context, c command) ([]byte, error) {
 	fmt.Fprintf(w.log, "+ %s\n", strings.Join(c.argv, " "))
 	var stdout, both bytes.Buffer

@@ -19,7 +19,8 @@ type subnet struct {
 	Gateway netip.Addr   `json:"gateway"`
 }
 
-// held returns the address together with the prefix length of its network.
+// The function "held" adds the prefix length of the lab's networks to an address, as in
+// 10.0.0.5/24.
 func held(a netip.Addr) netip.Prefix {
 	if a.Is6() {
 		return netip.PrefixFrom(a, prefixBitsV6)

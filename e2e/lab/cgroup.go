@@ -61,7 +61,7 @@ func parseHierarchies(mountinfo, own string) ([]hierarchy, error) {
 		case "cgroup2":
 			h.V2 = true
 		case "cgroup":
-			// The superblock options include the controllers.
+			// The mount options in the last field name the controllers of a v1 hierarchy.
 			for controllers := range paths {
 				if controllers != "" && containsAll(strings.Split(right[2], ","), strings.Split(controllers, ",")) {
 					h.Controllers = controllers
@@ -97,8 +97,8 @@ func containsAll(have, want []string) bool {
 	return true
 }
 
-// legacy reports whether the host uses cgroup v1 for its resource controllers. It also returns true
-// for the hybrid layout, in which cgroup v2 is mounted but has no controllers.
+// The legacy function reports whether the host uses cgroup v1 for its resource controllers. It also
+// returns true for the hybrid layout, in which cgroup v2 is mounted but has no controllers.
 func legacy(hs []hierarchy) bool {
 	return slices.ContainsFunc(hs, func(h hierarchy) bool { return !h.V2 })
 }

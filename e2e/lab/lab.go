@@ -58,9 +58,9 @@ type Lab struct {
 	// DebianMirror is the URL that the root file system is built from; empty means
 	// debootstrap's default.
 	DebianMirror string
-	// For identifies the checkout that uses the lab. Up records this value as the lab's owner. If
-	// For.Checkout is set and another checkout already owns the lab, Up fails with a TakenError.
-	// For.Since is ignored.
+	// The field For identifies the source checkout that uses the lab. Up records this value as the
+	// lab's owner. If For.Checkout is set and another checkout already owns the lab, Up fails with
+	// a TakenError. For.Since is ignored.
 	For Owner
 
 	name  string
@@ -137,10 +137,11 @@ type labState struct {
 	Subnets []subnet `json:"subnets"`
 }
 
-// Up makes the lab contain exactly these machines, all running, connected and accepting SSH.
-// Running machines are unchanged. Stopped machines boot with their existing disk, and missing
-// machines boot with a new disk. Unlisted machines are removed. A machine whose address or release
-// changed is replaced and loses its disk.
+// Up creates or updates the lab, so that it has exactly the given machines. Afterwards, all of them
+// are running, are connected to the network and accept SSH connections. Running machines are
+// unchanged. Stopped machines boot with their existing disk, and missing machines boot with a new
+// disk. Unlisted machines are removed. A machine whose address or release changed is replaced and
+// loses its disk.
 //
 // If necessary, Up first installs Debian packages on the host and builds the root file system. It
 // does not clean up after an error. If a machine does not respond, the error includes the last

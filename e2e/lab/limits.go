@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// limit is a host kernel limit that all lab machines share, and the minimum value that they need.
+// A limit names a limit of the host's kernel, which all lab machines share, and the minimum value
+// that the machines need.
 type limit struct {
 	key    string // as sysctl(8) prints it
 	needed uint64
@@ -21,7 +22,7 @@ type limit struct {
 // about 110 instances, and Debian allows only 128. A kubelet without an inotify instance starts no
 // static pod.
 //
-// The same lab stays far below the other shared limits:
+// A lab of four machines stays far below the other shared limits:
 //   - neighbor entries: 35 of 1,024
 //   - keys: 107 of 1,000,000
 //   - terminals: 4 of 4,096

@@ -120,9 +120,10 @@ func identityFiles(s machineState, login loginKey) ([]diskFile, error) {
 	return files, nil
 }
 
-// write stores the file in the overlay's upper layer. It creates the parent directories there with
-// the same mode and owner as in the shared root file system. Otherwise the machine would see wrong
-// permissions, because an overlay takes a directory's mode and owner from the upper layer.
+// The write method stores the file in the overlay's upper layer. It creates the parent directories
+// there with the same mode and owner as in the shared root file system. Otherwise the machine would
+// see wrong permissions, because an overlay takes a directory's mode and owner from the upper
+// layer.
 func (f diskFile) write(upper, root string) error {
 	parent := ""
 	for _, part := range strings.Split(filepath.Dir(f.path), "/") {

@@ -33,8 +33,8 @@ func (l *Lab) find(machine string) (machineState, error) {
 	return machineState{}, fmt.Errorf("%w %q in lab %s (%s)", ErrNoSuchMachine, machine, l.name, have)
 }
 
-// change finds a machine and calls f with the machine's state. The lab's lock is held during the
-// call.
+// The change method finds a machine and calls f with the machine's state. The lab's lock is held
+// during the call.
 func (l *Lab) change(ctx context.Context, verb, machine string, f func(machineState) error) error {
 	if os.Geteuid() != 0 {
 		return l.Supported()

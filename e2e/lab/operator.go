@@ -111,8 +111,8 @@ type hostKey struct {
 	private, public []byte
 }
 
-// newHostKeys generates the same host keys as sshd-keygen, except RSA, which is slow and not needed
-// here.
+// newHostKeys generates an ECDSA and an Ed25519 host key. There is no RSA key, because it is slow
+// to generate and not needed here.
 func newHostKeys() ([]hostKey, error) {
 	_, ed, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {

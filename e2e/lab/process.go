@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// process identifies a process even if its PID is later reused. Start is the start time in clock
-// ticks since boot (field 22 of /proc/PID/stat, proc(5)).
+// The process type identifies a process even if its PID is later reused. Start is the start time in
+// clock ticks since boot (field 22 of /proc/PID/stat, proc(5)).
 type process struct {
 	PID   int
 	Start uint64
@@ -34,7 +34,7 @@ func readProcess(file string) (process, error) {
 	return p, nil
 }
 
-// alive reports whether this exact process is running. A zombie counts as dead.
+// The alive method reports whether this exact process is running. A zombie counts as dead.
 func (p process) alive() bool {
 	state, start, err := procStat(p.PID)
 	return err == nil && start == p.Start && state != 'Z' && state != 'X'
@@ -60,8 +60,8 @@ func parseProcStat(line string) (state byte, start uint64, err error) {
 	return fields[0][0], start, err
 }
 
-// signal sends sig to this exact process, never to another one that reused its PID. It is not an
-// error if the process has exited.
+// The signal method sends sig to this exact process, never to another one that reused its PID. It
+// is not an error if the process has exited.
 func (p process) signal(sig syscall.Signal) error {
 	fd, err := unix.PidfdOpen(p.PID, 0)
 	if errors.Is(err, unix.ESRCH) {

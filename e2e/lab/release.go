@@ -27,7 +27,7 @@ type release struct {
 	setup     string   // script that runs at the end of building the root file system
 }
 
-// releases maps each user-visible name to its release.
+// The releases map is keyed by the names that users pass to `lab up -release`.
 var releases = map[string]release{
 	"bookworm": {suite: "bookworm", offline: debianOffline},
 	"trixie":   {suite: "trixie", offline: trixieOffline},
@@ -55,7 +55,7 @@ var (
 		"network-manager", "nginx", "openvswitch-switch", "prometheus-node-exporter", "rabbitmq-server",
 	}
 	// In Debian 12, docker.io also installs the CLI and a library that Docker's static release
-	// needs. Debian 13 needs them listed separately.
+	// needs. For Debian 13, these two packages must be listed separately.
 	trixieOffline = slices.Concat(debianOffline, []string{"docker-cli", "libdevmapper1.02.1"})
 )
 

@@ -64,7 +64,8 @@ func (r recipe) key() string {
 
 // buildRoot returns the directory of the shared root file system under cache, and builds it if it
 // is missing. A build takes one to two minutes and needs network access. Concurrent callers wait
-// for the same build. mirror is the Debian mirror's URL, or empty for debootstrap's default.
+// for the same build. The argument "mirror" is the Debian mirror's URL, or empty for debootstrap's
+// default.
 func buildRoot(ctx context.Context, r recipe, cache, mirror string, progress func(string, ...any)) (string, error) {
 	root := filepath.Join(cache, "root-"+r.key())
 	if _, err := os.Stat(root); err == nil {

@@ -11,7 +11,7 @@ import (
 // Interval is the time between two requests.
 const Interval = 100 * time.Millisecond
 
-// Seen is the result of a measurement.
+// The type Seen is the result of a measurement.
 type Seen struct {
 	Asked    int
 	Lost     []Request
@@ -30,7 +30,7 @@ func (r Request) String() string { return fmt.Sprintf("%s: %v", r.Begun.Format("
 // between them.
 type Span struct{ From, Until time.Time }
 
-// Away returns the duration of the longest outage.
+// The method Away returns the duration of the longest outage.
 func (s Seen) Away() time.Duration {
 	var longest time.Duration
 	for _, a := range s.Absences {
@@ -45,7 +45,9 @@ func Start(ask func() error) (stop func() Seen) {
 	var seen Seen
 	var mu sync.Mutex
 	var requests sync.WaitGroup
-	answered, lost := time.Now(), false // when the last successful request started, and whether a later request failed
+	// The variable "answered" is the start time of the last successful request. The variable "lost"
+	// is true if a later request has failed.
+	answered, lost := time.Now(), false
 	once := func(begun time.Time) {
 		err := ask()
 		mu.Lock()

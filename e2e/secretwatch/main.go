@@ -1,6 +1,6 @@
-// Command secretwatch looks for exposed secrets until its standard input is closed. It reports
-// files that contain a secret and that users other than the owner can read, even briefly. It also
-// samples the arguments and environments of all processes.
+// Command secretwatch looks for exposed secrets until its standard input is closed. It reports a
+// file that contains a secret if users other than the owner can read the file, even briefly. It
+// also samples the arguments and environments of all processes.
 //
 // The first line of input is a Request, so that no secret appears in the command's own arguments.
 // At the end of input, the command prints a Report. Both are JSON.
@@ -27,7 +27,7 @@ import (
 type Request struct {
 	// Directories are watched recursively, including new subdirectories.
 	Directories []string `json:"directories"`
-	// Except lists the directories that are not watched.
+	// The field Except lists the directories that are not watched.
 	Except []string `json:"except"`
 	// Secrets are strings that must not appear in a file that other users can read.
 	Secrets []string `json:"secrets"`
@@ -35,10 +35,11 @@ type Request struct {
 
 // Report is the result of a run.
 type Report struct {
-	// Readable lists the files that exposed a secret, with their mode at the time: "/etc/a.key
-	// (0644)".
+	// The field Readable lists the files that exposed a secret, with their mode at the time:
+	// "/etc/a.key (0644)".
 	Readable []string `json:"readable"`
-	// Processes lists the arguments and environment variables of all processes, without duplicates.
+	// The field Processes lists the arguments and environment variables of all processes, without
+	// duplicates.
 	Processes []string `json:"processes"`
 	// Files is the number of file checks. Samples is the number of scans of all processes.
 	Files   int `json:"files"`
@@ -110,8 +111,8 @@ func newWatch(request Request) (*watch, error) {
 	return w, nil
 }
 
-// below starts watching a directory and its subdirectories, and checks the files that are already
-// there.
+// The method "below" starts watching a directory and its subdirectories, and checks the files that
+// are already there.
 func (w *watch) below(dir string) {
 	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		switch {
@@ -141,7 +142,7 @@ func (w *watch) failed(err error) {
 	w.report.Errors = append(w.report.Errors, err.Error())
 }
 
-// files checks each file when it is created or written, or when its mode changes.
+// The files method checks each file when it is created or written, or when its mode changes.
 func (w *watch) files(ended <-chan struct{}) {
 	for {
 		select {
@@ -162,7 +163,7 @@ func (w *watch) files(ended <-chan struct{}) {
 	}
 }
 
-// look searches a file for secrets if other users can read it.
+// The look method searches a file for secrets if other users can read it.
 func (w *watch) look(path string) {
 	info, err := os.Lstat(path)
 	if err != nil || !info.Mode().IsRegular() {
@@ -193,7 +194,7 @@ func (w *watch) look(path string) {
 	}
 }
 
-// processes repeatedly records the arguments and environments of all processes.
+// The processes method repeatedly records the arguments and environments of all processes.
 func (w *watch) processes(ended <-chan struct{}) {
 	for {
 		entries, err := os.ReadDir("/proc")

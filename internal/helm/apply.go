@@ -34,7 +34,7 @@ type Controls struct {
 	CheckHook func(ctx context.Context, hook *unstructured.Unstructured) error
 }
 
-// options select the operation that Chart.run performs.
+// The options type selects the operation that Chart.run performs.
 type options struct {
 	upgrade   bool
 	dryRun    action.DryRunStrategy
@@ -86,8 +86,8 @@ func (c *Client) connect(ctx context.Context, config *action.Configuration, name
 	return nil
 }
 
-// latest returns the latest revision of a release, or nil if there is none. It returns ErrStale if
-// the revision number or its status has changed since p was planned.
+// The method "latest" returns the newest revision of a release, or nil if there is none. It returns
+// ErrStale if the revision number or its status has changed since p was planned.
 func (c *Client) latest(ctx context.Context, p *Plan, namespace, name string) (*release.Release, error) {
 	history, err := c.history(ctx, namespace, name)
 	switch {
@@ -139,7 +139,9 @@ func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerp
 		if err != nil {
 			return err
 		}
-		for _, o := range slices.Concat(objects, hookObjects(hooks)) { // redact the secrets that this rendering generated; the plan had other values
+		// A chart may generate new secrets each time it is rendered, so the values here can differ
+		// from those in the plan. Hide the new values too.
+		for _, o := range slices.Concat(objects, hookObjects(hooks)) {
 			secrets.AddSecret(o.Object)
 			p.Credentials.AddSecretCredentials(o.Object)
 		}

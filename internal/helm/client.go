@@ -76,9 +76,9 @@ func (c *Client) storage(namespace string) *storage.Storage {
 	return store
 }
 
-// history returns the revisions of a release whose objects may still exist in the cluster, latest
-// first. These are the last deployed revision and any failed revisions after it. Older revisions
-// are not downloaded.
+// The history method returns a release's last deployed or uninstalled revision and all later
+// revisions, latest first. Only these revisions can still have objects in the cluster. Older
+// revisions are not downloaded.
 func (c *Client) history(ctx context.Context, namespace, name string) ([]*release.Release, error) {
 	list, err := c.metadata.Resource(corev1.SchemeGroupVersion.WithResource("secrets")).Namespace(namespace).
 		List(ctx, metav1.ListOptions{LabelSelector: labels.Set{"owner": "helm", "name": name}.String()})
@@ -117,8 +117,8 @@ type getter struct {
 	mapper    meta.RESTMapper
 }
 
-// getter returns Kubernetes clients for Helm, whose requests are canceled when ctx is canceled.
-// This is needed because Helm does not pass a context to its own requests.
+// The getter method returns Kubernetes clients for Helm. Their requests are canceled when ctx is
+// canceled. This is needed because Helm does not pass a context to its own requests.
 func (c *Client) getter(ctx context.Context) (*getter, error) {
 	config := rest.CopyConfig(c.config)
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return cancelable{ctx, next} })

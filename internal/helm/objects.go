@@ -22,14 +22,14 @@ import (
 // Object is a Kubernetes object that belongs to a Helm release.
 type Object struct {
 	*unstructured.Unstructured
-	// Second is the same object from a second rendering of the chart. Values that differ between
-	// the two renderings are generated values, such as random passwords. Second is nil if the
-	// renderings are equal.
+	// The field Second holds the same object from a second rendering of the chart. Values that
+	// differ between the two renderings are generated values, such as random passwords. Second is
+	// nil if the renderings are equal.
 	Second *unstructured.Unstructured
 }
 
-// Stable returns the object in a form that is the same for every rendering. Each generated value,
-// such as a random password, is replaced with redact.Generated.
+// The method Stable returns the object in a form that is the same for every rendering. Each
+// generated value, such as a random password, is replaced with redact.Generated.
 func (o Object) Stable() *unstructured.Unstructured {
 	if o.Second == nil {
 		return o.Unstructured
@@ -79,8 +79,8 @@ func markGenerated(first, second any) any {
 	return redact.Generated
 }
 
-// matches reports whether value is deeply equal to pattern. The string redact.Generated in pattern
-// is a wildcard that matches any value.
+// The function "matches" reports whether value is deeply equal to pattern. The string
+// redact.Generated in pattern is a wildcard that matches any value.
 func matches(pattern, value any) bool {
 	switch pattern := pattern.(type) {
 	case map[string]any:

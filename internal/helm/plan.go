@@ -24,8 +24,8 @@ type Plan struct {
 	Objects []Object
 	// HookObjects are the objects of all hooks, whether or not they run now.
 	HookObjects []Object
-	// Stored are the objects of the existing revisions that the operation replaces. The latest
-	// revision's objects come first.
+	// The field Stored holds the objects of the existing revisions that the operation replaces. The
+	// latest revision's objects come first.
 	Stored []Object
 	// ClientSide is true if the latest revision did not use server-side apply, as in Helm 3.
 	ClientSide bool
@@ -51,8 +51,8 @@ type RenderError struct{ error }
 // Plan compares a chart and its values with the release that is stored in the cluster. It changes
 // nothing.
 //
-// The verified parameter is the fingerprint that an earlier call of Plan or Apply returned. If the
-// release still has that fingerprint, it is up to date, and Plan skips rendering the chart. If
+// The parameter "verified" is the fingerprint that an earlier call of Plan or Apply returned. If
+// the release still has that fingerprint, it is up to date, and Plan skips rendering the chart. If
 // rendering fails, Plan returns a RenderError together with a plan that has no objects.
 func (c *Client) Plan(ctx context.Context, chart *Chart, apiVersions []string, verified string) (*Plan, error) {
 	history, err := c.history(ctx, chart.Namespace, chart.Name)
@@ -101,7 +101,7 @@ func (c *Client) Plan(ctx context.Context, chart *Chart, apiVersions []string, v
 	return p, nil
 }
 
-// read fills in the plan from the stored revisions.
+// The read method fills in the plan from the stored revisions.
 func (p *Plan) read(history []*release.Release) error {
 	for i, r := range history {
 		if i == 0 {
@@ -128,8 +128,8 @@ func (p *Plan) addCredentials(objects []Object) {
 	}
 }
 
-// secrets returns the strings that must be removed from error messages: the credentials in the
-// values, and all values of the release's Secrets.
+// The secrets method returns the strings that must be removed from error messages: the credentials
+// in the values, and all values of the release's Secrets.
 func (p *Plan) secrets() redact.Set {
 	all := redact.Set{}
 	if p.chart != nil {

@@ -24,7 +24,7 @@ import (
 	"github.com/kinstall/kinstall/internal/redact"
 )
 
-// rendering is the result of a dry run.
+// A rendering is the output of a chart in Helm's dry run.
 type rendering struct {
 	revision *release.Release
 	objects  []Object
@@ -80,8 +80,8 @@ func (r renderer) once() (*rendering, error) {
 	return result, err
 }
 
-// twice renders the chart twice and compares the results. This finds the generated values, such as
-// passwords, certificates and timestamps.
+// The method "twice" renders the chart two times and compares the results. This finds the generated
+// values, such as passwords, certificates and timestamps.
 func (r renderer) twice() (*rendering, error) {
 	first, err := r.once()
 	if err != nil {
@@ -108,9 +108,9 @@ func (r renderer) twice() (*rendering, error) {
 	return first, nil
 }
 
-// later returns a copy of the renderer whose template function "now" returns a future time. Every
-// field of that time, from the year to the second, is shifted. A value that depends on the time
-// therefore differs between the two renderers.
+// The method "later" returns a copy of the renderer whose template function "now" returns a future
+// time. Every field of that time, from the year to the second, is shifted. A value that depends on
+// the time therefore differs between the two renderers.
 func (r renderer) later() renderer {
 	functions := template.FuncMap{"now": func() time.Time { return time.Now().AddDate(1, 1, 1).Add(time.Hour + time.Minute + 30*time.Second) }}
 	maps.Copy(functions, r.functions)

@@ -25,21 +25,21 @@ const (
 	StepPrefix       = "step-"
 )
 
-// Set describes all CAs, keys and secrets in a pki directory, keyed by name.
+// A Set describes all CAs, keys and secrets in a pki directory, keyed by name.
 type Set map[string]Key
 
-// Key describes one entry of a pki directory: a CA, the service account key pair, an encryption key
-// or the secret of a custom step. The zero Key means that the entry does not exist.
+// A Key describes one entry of a pki directory: a CA, the service account key pair, an encryption
+// key or the secret of a custom step. The zero Key means that the entry does not exist.
 type Key struct {
 	// Digest identifies the content that hosts receive for this entry.
 	Digest string `json:"digest"`
-	// Signer is the fingerprint of the key that signs, and Trusted lists all keys whose
-	// signatures are accepted. Both are empty for a symmetric secret.
+	// Signer is the fingerprint of the signing key. The field Trusted lists the fingerprints of all
+	// keys whose signatures are accepted. Both are empty for a symmetric secret.
 	Signer  string   `json:"signer,omitempty"`
 	Trusted []string `json:"trusted,omitempty"`
 	// Next is the fingerprint of the new key during a rotation, while the old key still signs.
 	Next string `json:"next,omitempty"`
-	// External reports that an external signer has the private key.
+	// The field External is true if an external signer holds the private key.
 	External bool `json:"external,omitempty"`
 }
 
@@ -72,8 +72,8 @@ func Fingerprint(key crypto.PublicKey) string {
 	return Digest(der)
 }
 
-// Trusted returns the sorted fingerprints of the certificates and public keys in a PEM file. If the
-// file has an intermediate CA, Trusted leaves out the parent CAs, because the parents can be
+// The function Trusted returns the sorted fingerprints of the certificates and public keys in a PEM
+// file. If the file has an intermediate CA, its parent CAs are left out, because they can be
 // replaced while the intermediate CA keeps its key.
 func Trusted(file []byte) []string {
 	var trusted []string

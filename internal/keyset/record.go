@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Record describes the cluster's keys and their history. Control-plane nodes store it. The zero
+// A Record describes the cluster's keys and their history. Control-plane nodes store it. The zero
 // value means that the cluster has no record.
 type Record struct {
 	// Cluster identifies the cluster. It is derived from its first keys and never changes.
@@ -18,9 +18,10 @@ type Record struct {
 	// record with the highest generation is current.
 	Generation int `json:"generation"`
 	Keys       Set `json:"keys"`
-	// Earlier lists the previous digests of each entry in Keys, oldest first.
+	// The field Earlier lists the previous digests of each entry in Keys, oldest first.
 	Earlier map[string][]string `json:"earlier,omitempty"`
-	// Retired lists the public keys that were trusted and no longer are.
+	// The field Retired lists the fingerprints of the public keys that the cluster no longer
+	// trusts.
 	Retired []string `json:"retired,omitempty"`
 	// Encryption lists the names of the encryption keys that inventories have selected. The most
 	// recently selected key is last.
@@ -77,9 +78,10 @@ func moveLast(list []string, item string) []string {
 // Equal reports whether two records have the same JSON encoding.
 func (r Record) Equal(other Record) bool { return string(encode(r)) == string(encode(other)) }
 
-// Latest returns the index of the current record among the records of several nodes, or -1 for an
-// empty list. The current record is the one with the highest generation. If the records belong to
-// different clusters, Latest considers only the cluster that has the most records.
+// The function Latest returns the index of the current record among the records of several nodes,
+// or -1 for an empty list. The current record is the one with the highest generation. If the
+// records belong to different clusters, Latest considers only the cluster that has the most
+// records.
 func Latest(records []Record) int {
 	rank := func(r Record) []int {
 		sameCluster, identical := 0, 0
@@ -146,8 +148,8 @@ func (r Record) Compare(name string, local Key) Relation {
 	return Unrelated
 }
 
-// Foreign reports whether a local pki directory belongs to another cluster. That is the case if the
-// directory has CAs, but this cluster has never used any of them.
+// The method Foreign reports whether a local pki directory belongs to another cluster. That is the
+// case if the directory has CAs, but this cluster has never used any of them.
 func (r Record) Foreign(local Set) bool {
 	foreign := false
 	for name, key := range local {

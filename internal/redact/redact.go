@@ -14,9 +14,10 @@ import (
 )
 
 const (
-	// Sensitive replaces a secret.
+	// Sensitive is the text that is shown in place of a secret.
 	Sensitive = "(sensitive)"
-	// Generated replaces a value that a chart generates each time it is rendered.
+	// The constant Generated is shown in place of a value that changes each time a chart is
+	// rendered, such as a random password.
 	Generated = "(known after apply)"
 
 	before = "(sensitive, before)"
@@ -27,7 +28,8 @@ func isSecret(object map[string]any) bool {
 	return object["kind"] == "Secret" && object["apiVersion"] == "v1"
 }
 
-// Secret returns a Secret without its values. It returns any other object unchanged.
+// The function Secret returns a copy of a Kubernetes Secret with its values hidden. It returns any
+// other object unchanged.
 func Secret(object map[string]any) map[string]any { return hide(object, nil, "") }
 
 // SecretChange hides the values in the old and the new version of a Secret. A changed value is
@@ -79,12 +81,12 @@ func hide(secret, other map[string]any, differs string) map[string]any {
 	return shown
 }
 
-// Set holds strings that must not be shown.
+// A Set holds strings that must not be shown.
 type Set map[string]bool
 
 const (
-	// shortest is the minimum length of a string to hide. Hiding a shorter string would damage
-	// unrelated text.
+	// The constant "shortest" is the minimum length of a string to hide. Hiding a shorter string
+	// would damage unrelated text.
 	shortest = 4
 	// shortestPart is the minimum length for hiding a string inside a longer field, as in
 	// "postgres://user:PASSWORD@db".

@@ -64,11 +64,11 @@ func Releases() []Release { return slices.Clone(releases) }
 // Choice returns a phrase that names the supported distributions, for use in error hints.
 func Choice() string { return "Debian 12, Ubuntu 22.04, RHEL 9 or a derivative, or newer" }
 
-// Of returns the release that a host runs, or false for an unknown distribution.
+// The function Of returns the release that a host runs, or false for an unknown distribution.
 //
-// If the host's version is not in the table, Of returns the closest older release, or the oldest
-// release if none is older. The result then never counts as tested. If the host has no version, as
-// with Debian testing, Of returns the newest release.
+// If the host's version is not in the table, the result is the closest older release, or the oldest
+// release if none is older. Such a result never counts as tested. If the host has no version, as
+// with Debian testing, the result is the newest release.
 //
 // RHEL derivatives are looked up as RHEL, because they use its version numbers. Debian and Ubuntu
 // derivatives have their own version numbers, so only their family is known.
@@ -126,7 +126,8 @@ func compareVersions(a, b string) int {
 	return slices.Compare(numbers(a), numbers(b))
 }
 
-// Runs reports whether the release can run binaries that were built against a glibc version.
+// The method Runs reports whether the release can run binaries that were built against the given
+// glibc version.
 func (r Release) Runs(glibc string) bool {
 	return r.Glibc == "" || compareVersions(r.Glibc, glibc) >= 0
 }
@@ -146,8 +147,8 @@ func (r Release) Packages(name string) []string {
 	return []string{name}
 }
 
-// Installs reports whether the release uses the given package manager. It returns false for an
-// unknown distribution.
+// The method Installs reports whether the release uses the given package manager. It returns false
+// for an unknown distribution.
 func (r Release) Installs(by Manager) bool { return r.Family != nil && r.Family.Manager == by }
 
 // Paths returns the equivalents of a Debian file path in other distributions, keyed by family name.

@@ -14,7 +14,7 @@ const madeFromRHEL = "RHEL, Rocky Linux, AlmaLinux, CentOS Stream, Oracle Linux"
 
 const oldLibrary = "too old for containerd 2.1 and newer"
 
-// releases lists each distribution's releases from old to new.
+// This table lists each distribution's releases from old to new.
 var releases = []Release{
 	{Family: debian, ID: "debian", Name: "Debian", Version: "11", Support: Untried, Glibc: "2.31", Docker: "20.10", Remark: oldLibrary},
 	{Family: debian, ID: "debian", Name: "Debian", Version: "12", Support: Tried, Glibc: "2.36", Docker: "20.10"},
@@ -28,7 +28,7 @@ var releases = []Release{
 	{Family: redHat, ID: "rhel", Name: madeFromRHEL, Version: "10", Support: Untried, Glibc: "2.39"},
 }
 
-// packages maps a Debian package to its names in other distributions. The inner key is a family
+// This table maps a Debian package to its names in other distributions. The inner key is a family
 // name or a release's "ID VERSION". An empty list means that the package is unavailable.
 var packages = map[string]map[string][]string{
 	"bird2":     {"RHEL": nil}, // RHEL has it only in EPEL, and that package uses other paths
@@ -38,8 +38,9 @@ var packages = map[string]map[string][]string{
 	"iproute2":     {"RHEL": {"iproute"}},
 	"iptables":     {"RHEL": {"iptables-nft"}},
 	"iputils-ping": {"RHEL": {"iputils"}},
-	// On RHEL, kmod also stands for the packages that containers need: their SELinux policy and,
-	// since RHEL 10, kernel modules such as br_netfilter, which the cloud images lack.
+	// Every container host installs kmod, so this entry also lists the other packages that
+	// containers need on RHEL. These provide the SELinux policy for containers. RHEL 10 also needs
+	// kernel-modules-extra, because its cloud images lack modules such as br_netfilter.
 	"kmod": {"RHEL": {"kmod", "container-selinux", "policycoreutils-python-utils"}, "rhel 10": {"kmod", "container-selinux", "policycoreutils-python-utils", "kernel-modules-extra"}},
 	// policycoreutils-python-utils provides semanage, which is needed to let nginx listen on the
 	// API port under SELinux.
@@ -49,7 +50,8 @@ var packages = map[string]map[string][]string{
 	"procps":              {"RHEL": {"procps-ng"}},
 }
 
-// paths maps a Debian path to the path in other families. Each path has its own template.
+// This table maps a file path on Debian to the equivalent path in other distribution families. Each
+// path has its own template.
 var paths = map[string]map[string]string{
 	// The name starts with "zz" because nginx reads these files in alphabetical order, and
 	// mod-stream.conf must load the stream module first.

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// cause is a known reason why a service fails. In the hint, "$1" is replaced by the pattern's first
-// submatch.
+// A cause is a known reason why a service fails. In the hint, "$1" is replaced by the pattern's
+// first submatch.
 type cause struct {
 	pattern *regexp.Regexp
 	hint    string
@@ -14,7 +14,7 @@ type cause struct {
 
 const badValue = "the value of $1 is invalid: check args in the inventory"
 
-// causes are tried in order, so specific patterns come before generic ones.
+// The causes are tested in order, so specific patterns come before generic ones.
 var causes = []cause{
 	// inotify(7) returns ENOSPC when the watch limit is reached, and EMFILE when the instance limit
 	// is reached. Their messages are "no space left on device" and "too many open files", so these

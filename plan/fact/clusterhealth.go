@@ -35,7 +35,7 @@ type Health struct {
 	DNSRejected []RejectedPod
 	// Denials holds the messages of admission controllers that deliberately rejected a test pod.
 	Denials []string
-	// Unchecked lists the checks that could not run.
+	// The field Unchecked lists the checks that could not run.
 	Unchecked []Unchecked
 }
 
@@ -54,18 +54,19 @@ type BrokenWebhook struct {
 // RBACDefect is a default role or binding that is missing, or no longer grants a permission.
 type RBACDefect struct {
 	Kind, Name string
-	// Denied is the permission that was lost: "create pods". It is empty if the object is missing.
+	// The field Denied names the lost permission, such as "create pods". It is empty if the object
+	// is missing.
 	Denied string
-	// Pinned is true if the permission stays lost after a restart of an API server. Normally, an
-	// API server repairs the default roles and bindings when it starts.
+	// The field Pinned is true if the permission stays lost after a restart of an API server.
+	// Normally, an API server repairs the default roles and bindings when it starts.
 	Pinned bool
 }
 
 // StalledController is a control-plane component that has stopped making progress.
 type StalledController struct {
 	Component string // "kube-scheduler" or "kube-controller-manager"
-	// Lease is true if the component's leader election Lease shows that it has stalled. It is false
-	// if the sign is work that the component has not processed.
+	// The field Lease tells how the stall was detected. It is true if the component has stopped
+	// renewing its leader election Lease, and false if the component has left work unprocessed.
 	Lease bool
 	// Leader is the host name of the last leader, if known.
 	Leader   string
@@ -97,7 +98,7 @@ type RejectedPod struct {
 	Age        time.Duration // time since the pod last logged the failure, or since its ServiceAccount was recreated
 }
 
-// Unchecked is a check that could not run.
+// The type Unchecked describes a check that could not run.
 type Unchecked struct {
 	What, Why string
 	// Nodes lists the nodes whose kubelets the check depends on, if any.
@@ -109,15 +110,16 @@ type DNSService struct {
 	Exists    bool
 	Addresses []string
 	Wanted    []string // the addresses that the Service must have, copied from Query.Args
-	// Wrong is true if the Service is missing or does not have the desired address. The remaining
-	// fields are set only in that case.
+	// The field Wrong is true if the Service is missing or does not have the desired address. The
+	// remaining fields are set only in that case.
 	Wrong bool
 	// APIAddress is the address of the Service "kubernetes". It is the first address of the service
 	// range that the cluster uses.
 	APIAddress string
 	// Holder names the Service that already uses one of the wanted addresses, as "NAMESPACE/NAME".
 	Holder string
-	// Refused is the reason why the API server would not assign one of the wanted addresses.
+	// The field Refused holds the reason why the API server would not assign one of the wanted
+	// addresses.
 	Refused string
 }
 

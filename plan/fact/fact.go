@@ -88,15 +88,15 @@ type Query struct {
 	// by a newline. The host adds the lines in Args to its own routes before it computes the
 	// digest.
 	WantSHA256 string
-	// Content requests the file's content in a file query. It must never be set for a file that
-	// holds a secret.
+	// In a file query, set Content to request the file's content. The field must never be set for a
+	// file that holds a secret.
 	Content bool
-	// Block applies to file queries. If it is true, WantSHA256 is compared only with the section
-	// that kinstall manages in the file, including the section's marker lines.
+	// The field Block applies to file queries. If it is true, WantSHA256 is compared only with the
+	// section that kinstall manages in the file, including the section's marker lines.
 	Block bool
-	// Trusted applies to file queries. If it is true, the host may return a previously recorded
-	// digest, provided that the file's size, mtime, ctime and inode are unchanged. The host then
-	// need not hash binaries of a hundred megabytes.
+	// The field Trusted applies to file queries. If it is true, the host may return a previously
+	// recorded digest, provided that the file's size, mtime, ctime and inode are unchanged. The
+	// host then need not hash binaries of a hundred megabytes.
 	Trusted bool
 	// Args holds additional arguments, whose meaning depends on q.Kind:
 	//   - KindPodView: the Service addresses of the API and of the cluster DNS ("-" for none), a
@@ -114,15 +114,15 @@ type Query struct {
 	Script string
 	// Size is the size of the ping packets in a path query, in bytes and including the IP header.
 	Size int
-	// Pods applies to node queries. It requests the list of pods that a drain would evict from the
-	// node.
+	// The field Pods applies to node queries. It requests the list of pods that a drain would evict
+	// from the node.
 	Pods bool
 	// Manifest is the desired object of an object query, as JSON. It is sent in a server-side dry
 	// run.
 	Manifest []byte
 }
 
-// Key identifies what a query is about; queries with equal keys are merged.
+// A Key identifies the subject of a query. Queries with equal keys are merged.
 type Key struct {
 	Kind Kind
 	Name string
@@ -139,7 +139,7 @@ type File struct {
 	Owner  string // user name, or number where there is no name
 	Group  string
 	Size   int64
-	SHA256 string // of a regular file
+	SHA256 string // set only for a regular file
 	// Content is set if it was requested and its digest differs from the desired one. HasContent
 	// distinguishes an empty file from content that was not fetched.
 	Content    []byte
@@ -149,7 +149,7 @@ type File struct {
 	// BlockAsWanted is true if the query had Block set, and kinstall's section of the file has the
 	// desired content.
 	BlockAsWanted bool
-	Target        string // of a link
+	Target        string // set only for a symbolic link
 	// MTime is when the content was last written. CTime is when the file was last written, renamed
 	// or had its attributes changed. Both use the host's clock.
 	MTime, CTime time.Time
@@ -164,8 +164,8 @@ type Package struct {
 // Path is the answer to a path query, which pings another host with packets that must not be
 // fragmented. All fields are zero if no ping gets a reply, or if the pings can't be sent.
 type Path struct {
-	Answers bool // small packets come back
-	Fits    bool // packets of the requested size come back
+	Answers bool // true if small packets get a reply
+	Fits    bool // true if packets of the requested size get a reply
 	Largest int  // if Fits is false, the largest packet size that got a reply; 0 if unknown
 }
 
@@ -185,8 +185,8 @@ type Value struct {
 // Loadable is the value of a module that is available but not loaded.
 const Loadable = "loadable"
 
-// Unlisted is the Value for a kernel module that was not found, on a host that has no list of
-// built-in modules. The module may still be built into the kernel.
+// The constant Unlisted is the value of a kernel module whose state is unknown. The module was not
+// found, but it may be built into the kernel, because the host has no list of built-in modules.
 const Unlisted = "unlisted"
 
 // Route is the answer to a route query, from `ip route show exact PREFIX`.
@@ -240,7 +240,7 @@ type Image struct {
 	Digest     string // "sha256:…": the target digest in containerd, or the image ID in Docker
 }
 
-// Taint of a node.
+// Taint is a taint of a Kubernetes node.
 type Taint struct {
 	Key    string
 	Value  string
@@ -306,12 +306,12 @@ type Object struct {
 	Exists  bool
 	Live    string
 	Planned string
-	// Refused is the reason why the API server currently rejects the object. If it is set, the
-	// field Planned is empty.
+	// The field Refused holds the reason why the API server currently rejects the object. If it is
+	// set, the field Planned is empty.
 	Refused string
-	// Managed is true if kinstall owns some of the object's fields. The field Applied holds the
-	// digest of the manifest that kinstall last applied, or "" if an older version did not record
-	// it.
+	// The field Managed is true if kinstall owns some of the object's fields. The field Applied
+	// holds the digest of the manifest that kinstall last applied, or "" if an older version did
+	// not record it.
 	Managed bool
 	Applied string
 	// Differences maps the path of each field that an apply would change ("spec.ports.0.port") to a
@@ -320,9 +320,9 @@ type Object struct {
 
 	UID           string
 	ClusterScoped bool
-	// Failed is the reason why the object could not be checked, for example because a webhook is
-	// down. Such a failure may be temporary, whereas an error in the field Refused needs a change
-	// to the manifest.
+	// The field Failed holds the reason why the object could not be checked, for example because a
+	// webhook is down. Such a failure may be temporary, whereas an error in the field Refused needs
+	// a change to the manifest.
 	Failed string
 	// Immutable is true if the API server rejects the object because an immutable field would
 	// change.
@@ -344,7 +344,8 @@ type Workload struct {
 type NetworkPolicies struct {
 	Count      int
 	Namespaces []string // the namespaces that have policies, sorted
-	// Enforced means that a known network policy controller runs in addition to the pod network.
+	// The field Enforced is true if the cluster runs a network policy controller that kinstall
+	// recognizes.
 	Enforced bool
 }
 
@@ -356,9 +357,9 @@ type Etcd struct {
 // EncryptedPrefix begins all values in etcd that an API server encrypted.
 const EncryptedPrefix = "k8s:enc:"
 
-// Stored describes how the objects of an API resource are encrypted in etcd. Each stored value
-// begins with a prefix. For an encrypted value, the prefix ends with the name of the encryption
-// key. For an unencrypted value, the prefix is "", or "{" for JSON.
+// The type Stored describes how the objects of an API resource are encrypted in etcd. Each stored
+// value begins with a prefix. For an encrypted value, the prefix ends with the name of the
+// encryption key. For an unencrypted value, the prefix is "", or "{" for JSON.
 //
 // The fields First and Last hold the prefixes of the first and the last value in sorted order. If
 // these two are equal, all values have the same prefix. Count is the number of objects.
@@ -370,8 +371,8 @@ type Stored struct {
 	WrongKey string
 }
 
-// All reports whether every object's value in etcd begins with the given prefix. If the prefix is
-// "", it reports whether every object is unencrypted.
+// The method All reports whether every object's value in etcd begins with the given prefix. If the
+// prefix is "", it reports whether every object is unencrypted.
 func (s Stored) All(prefix string) bool {
 	if s.Count == 0 {
 		return true
@@ -437,8 +438,8 @@ func (a DeprecatedAPI) String() string {
 	return name
 }
 
-// Deprecated holds the sorted list of deprecated APIs that clients have requested from one API
-// server since it started. If the list could not be read, Err holds the reason.
+// The type Deprecated holds the sorted list of deprecated APIs that clients have requested from one
+// API server since it started. If the list could not be read, Err holds the reason.
 type Deprecated struct {
 	APIs []DeprecatedAPI
 	Err  string
@@ -469,8 +470,8 @@ type EtcdMembers struct {
 	// Quorum is true if a majority of the etcd members has confirmed the list. Otherwise the list
 	// is one member's local copy, and may be outdated.
 	Quorum bool
-	// Full is true if a database has reached its quota. etcd then rejects writes until the NOSPACE
-	// alarm is disarmed.
+	// The field Full is true if a database has reached its quota. etcd then rejects writes until
+	// the NOSPACE alarm is disarmed.
 	Full bool
 	// Alarms lists all active alarms: "CORRUPT on wudang".
 	Alarms []string
@@ -493,7 +494,7 @@ type EtcdData struct {
 	Damaged bool
 }
 
-// Known reports whether a write-ahead log exists and contains a member ID.
+// The method Known reports whether a write-ahead log exists and contains a member ID.
 func (d EtcdData) Known() bool { return d.MemberID != 0 }
 
 // Host holds the facts that are collected from every host without a query.
@@ -664,7 +665,8 @@ func (s Set) EtcdAccess() (EtcdAccess, error) {
 	return get[EtcdAccess](s.answers, KindEtcdAccess, "")
 }
 
-// Deprecated returns the deprecated APIs that clients have requested from a host's API server.
+// The method Deprecated returns the deprecated APIs that clients have requested from a host's API
+// server.
 func (s Set) Deprecated(host string) (Deprecated, error) {
 	return get[Deprecated](s.answers, KindDeprecated, host)
 }
@@ -697,12 +699,12 @@ func (s Set) NetworkPolicies() (NetworkPolicies, error) {
 	return get[NetworkPolicies](s.answers, KindNetworkPolicies, "")
 }
 
-// Stored returns how the objects of an API resource are stored in etcd.
+// The method Stored returns how the objects of an API resource are stored in etcd.
 func (s Set) Stored(resource string) (Stored, error) {
 	return get[Stored](s.answers, KindStored, resource)
 }
 
-// With returns a copy of the set in which the answer for the given key is replaced.
+// The method With returns a copy of the set in which the answer for the given key is replaced.
 func (s Set) With(key Key, value any) Set {
 	other := NewSet(s.Host)
 	maps.Copy(other.answers, s.answers)

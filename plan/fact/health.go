@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// Settling is how long an automatically restarted process must run before it counts as stable.
+// The constant Settling is how long an automatically restarted process must run before it counts as
+// stable.
 const Settling = time.Minute
 
 // Unit is the answer to a unit query, with the values from `systemctl show`.
@@ -17,9 +18,9 @@ type Unit struct {
 	UnitFileState    string // enabled, disabled, static …
 	NeedDaemonReload bool
 	MainPID          int // 0 for none
-	// Started is an opaque ID of the unit's current or last main process. For a oneshot unit, it
-	// identifies the last run. It combines the boot with the time since boot, and is "" if the unit
-	// never ran. Use it only to test for equality.
+	// The field Started is an opaque ID of the unit's current or last main process. For a oneshot
+	// unit, it identifies the last run. It combines the boot ID with the time since boot, and is ""
+	// if the unit never ran. Use it only to test for equality.
 	Started string
 	// StartedTime is the start time by the host's current clock, accurate to 10 ms. Age is the time
 	// from the start to the probe.
@@ -35,14 +36,14 @@ type Unit struct {
 	Log string
 }
 
-// Running reports whether the unit is active. That includes a completed oneshot unit, but not a
-// unit that is starting or waiting for a restart.
+// The method Running reports whether the unit is active. That includes a completed oneshot unit,
+// but not a unit that is starting or waiting for a restart.
 func (u Unit) Running() bool {
 	return u.ActiveState == "active" || u.ActiveState == "reloading" || u.ActiveState == "refreshing"
 }
 
-// Starting reports whether the unit is activating and has not failed yet. For example, etcd stays
-// in this state until enough members are up to form a quorum.
+// The method Starting reports whether the unit is activating and has not failed yet. For example,
+// etcd stays in this state until enough members are up to form a quorum.
 func (u Unit) Starting() bool {
 	return u.ActiveState == "activating" && !u.waitsForRestart() && !u.flapping()
 }
@@ -52,8 +53,8 @@ func (u Unit) waitsForRestart() bool {
 	return u.ActiveState == "activating" && strings.HasPrefix(u.SubState, "auto-restart")
 }
 
-// flapping reports whether systemd has restarted the unit more than once, and the last restart was
-// at most one minute (Settling) ago.
+// The flapping method reports whether systemd has restarted the unit more than once, and the last
+// restart was at most one minute (Settling) ago.
 func (u Unit) flapping() bool {
 	return u.NRestarts > 1 && u.Started != "" && u.Age <= Settling
 }
@@ -85,8 +86,8 @@ func (u Unit) Trouble() string {
 	return state + ": " + strings.Join(details, ", ")
 }
 
-// end describes how the unit's main process ended, by its exit code or signal. If systemd reports a
-// more specific result, such as a timeout, it returns that result instead.
+// The end method describes how the unit's main process ended, by its exit code or signal. If
+// systemd reports a more specific result, such as a timeout, it returns that result instead.
 func (u Unit) end() string {
 	switch u.Result {
 	case "oom-kill":
@@ -127,7 +128,7 @@ var exitCodes = map[int]string{
 	228: "SECCOMP", 233: "RUNTIME_DIRECTORY", 235: "CHOWN", 238: "STATE_DIRECTORY", 240: "LOGS_DIRECTORY", 241: "CONFIGURATION_DIRECTORY",
 }
 
-// signals names the signals that terminate a process (signal(7), on amd64 and arm64).
+// This table names the signals that terminate a process (signal(7), on amd64 and arm64).
 var signals = map[int]string{
 	1: "HUP", 2: "INT", 3: "QUIT", 4: "ILL", 6: "ABRT", 7: "BUS", 8: "FPE", 9: "KILL", 11: "SEGV", 13: "PIPE", 15: "TERM", 31: "SYS",
 }
@@ -147,8 +148,8 @@ type Pod struct {
 	StartedTime time.Time
 	Age         time.Duration
 	Running     bool
-	// Before is how long the pod's previous container ran, according to its log. It is set only if
-	// the current container is less than one minute (Settling) old. It is 0 if unknown.
+	// The field Before is how long the pod's previous container ran, according to its log. It is
+	// set only if the current container is less than one minute (Settling) old. It is 0 if unknown.
 	Before time.Duration
 	// Log holds the last lines of the container's log if the container is not running. After a
 	// recent restart, the lines are from the previous container. If there is no container, they are

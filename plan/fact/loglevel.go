@@ -2,7 +2,7 @@ package fact
 
 import "regexp"
 
-// informational matches log lines below warning level, in the formats of klog (Kubernetes), zap
+// This pattern matches log lines below warning level, in the formats of klog (Kubernetes), zap
 // (etcd), logrus (containerd, Docker), nginx and HAProxy. The pattern is anchored to the start of
 // the line, because the text of an error message may also contain a word such as "info".
 var informational = regexp.MustCompile(`^(?:I\d{4} \d\d:\d\d:\d\d\.` +

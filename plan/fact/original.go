@@ -12,8 +12,9 @@ const OriginalsPath = "/var/lib/kinstall/originals/list"
 // OriginalKind is the type of an Original. Its values are stored on hosts.
 type OriginalKind string
 
-// The types of items that a host records. Each trailing comment shows the Original.Value that is
-// recorded if the item existed before installation.
+// The types of items that a host records. Each trailing comment describes the Original.Value of an
+// item that existed before installation. The literal value "there" means only that the item
+// existed.
 const (
 	OriginalFile      OriginalKind = "file"      // "kept": a copy is in the subdirectory "files"
 	OriginalDirectory OriginalKind = "directory" // "0755 0:0", followed by " empty" if it was empty
@@ -38,8 +39,8 @@ type Original struct {
 // OriginalAbsent is the Value of an item that did not exist.
 const OriginalAbsent = "none"
 
-// Absent reports whether the item did not exist before installation. If the item exists now, it was
-// created by kinstall or by software that kinstall installed.
+// The method Absent reports whether the item did not exist before installation. If the item exists
+// now, it was created by kinstall or by software that kinstall installed.
 func (o Original) Absent() bool { return o.Value == OriginalAbsent }
 
 // WasEmpty reports whether the item was an empty directory, such as the mount point of a disk for

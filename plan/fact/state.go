@@ -51,19 +51,21 @@ type Record struct {
 	Version string `json:"version,omitempty"`
 	// Files maps each path of the resource to the hex SHA-256 of the content written there.
 	Files map[string]string `json:"files,omitempty"`
-	// Content is set for container images. It is the Image.Digest that the runtime reported right
-	// after the import, or "" if that is unknown.
+	// The meaning of Content depends on the resource. For a container image, it is the Image.Digest
+	// that the runtime reported right after the import, or "" if that is unknown. For a Helm
+	// release, it is the release's fingerprint. For a Job that deletes itself, it is the digest of
+	// the Job's manifest.
 	Content string `json:"content,omitempty"`
 	// Inputs is set for units and static pods. An input is a resource that the service reads, such
 	// as a configuration file. The map holds each input's digest at the service's last successful
 	// start, by resource ID.
 	Inputs map[string]string `json:"inputs,omitempty"`
-	// Started is set for systemd units. It is the value of Unit.Started at the unit's last
-	// successful start, so it identifies the process that read the files listed in the field
+	// The field Started is set for systemd units. It is the value of Unit.Started at the unit's
+	// last successful start, so it identifies the process that read the files listed in the field
 	// Inputs.
 	Started string `json:"started,omitempty"`
-	// Unproven is true from the start of a service until it passes its health check. If an apply is
-	// interrupted in between, the next apply runs the check.
+	// The field Unproven is true from the start of a service until it passes its health check. If
+	// an apply is interrupted in between, the next apply runs the check.
 	Unproven bool `json:"unproven,omitempty"`
 	// Ranges is set for static routes. It lists network prefixes that together cover the
 	// destinations of the installed routes, and no other addresses.

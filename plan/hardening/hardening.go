@@ -32,20 +32,20 @@ type Rule struct {
 	// Level is the lowest level that includes the rule: inventory.HardeningBaseline or
 	// inventory.HardeningCIS.
 	Level string
-	// Manual marks controls that the benchmark does not score, because the right value depends on
-	// the cluster.
+	// The field Manual is true for controls that the benchmark does not score, because the right
+	// value depends on the cluster.
 	Manual bool
-	// Since and Until are the first and last Kubernetes minor versions that support the rule's
-	// setting. "" means no limit.
+	// The fields Since and Until are the first and last Kubernetes minor versions that support the
+	// rule's setting. "" means no limit.
 	Since, Until string
 	// Tests are the conditions that must all hold for the rule to pass. Each element has the type
 	// Flag, Setting, Files, Absent, User, Authorizers or AnonymousPaths.
 	Tests []any
-	// Note explains a difference from the benchmark.
+	// The field Note explains a difference from the benchmark.
 	Note string
 }
 
-// Applies reports whether the rule applies at a hardening level and Kubernetes version.
+// The method Applies reports whether the rule applies at a hardening level and Kubernetes version.
 func (r Rule) Applies(level, version string) bool {
 	minor := inventory.MinorOf(version)
 	return (r.Level == inventory.HardeningBaseline || level == inventory.HardeningCIS) &&
@@ -96,7 +96,8 @@ func each(level, version string, do func(test any)) {
 	}
 }
 
-// matches reports whether a file path matches a pattern. A pattern has one of three forms:
+// The function "matches" reports whether a file path matches a pattern. A pattern has one of three
+// forms:
 //   - an exact path
 //   - "DIR/", which matches DIR and everything below it
 //   - "DIR/**/*.key", which matches the files below DIR whose base name matches *.key
@@ -116,16 +117,19 @@ func matches(pattern, file string) bool {
 	return pattern == file
 }
 
-// Flag tests a component's flag. The test passes on hosts that don't run the component.
+// A Flag is a test of a component's command-line flag. The test passes on hosts that don't run the
+// component.
 type Flag struct {
 	Program, Name string
 	Is            Is
-	// Set is the value that kinstall gives the flag to satisfy this rule. It is "" if the rule sets
-	// nothing, because kinstall always passes the flag or because the flag must be absent.
+	// The field Set holds the value that kinstall gives the flag to satisfy this rule. It is "" if
+	// the rule sets nothing, because kinstall always passes the flag or because the flag must be
+	// absent.
 	Set string
 }
 
-// Setting tests a field of the kubelet's configuration, or of kube-proxy's if Proxy is true.
+// A Setting is a test of a field of the kubelet's configuration, or of kube-proxy's if Proxy is
+// true.
 type Setting struct {
 	Path  []string
 	Is    Is
@@ -133,7 +137,8 @@ type Setting struct {
 	Proxy bool
 }
 
-// Files tests the modes and owners of files and directories. It skips missing paths.
+// The type Files is a test of the modes and owners of files and directories. It skips missing
+// paths.
 type Files struct {
 	// Paths are exact paths, "DIR/" for a whole tree, or "DIR/**/*.key" for matching names in a
 	// tree.
@@ -142,22 +147,23 @@ type Files struct {
 	Mode uint32
 	// Owner is the required USER:GROUP; "" skips the check.
 	Owner string
-	// Set is true if kinstall sets the file mode for this rule.
+	// The field Set is true if kinstall sets the file mode for this rule.
 	Set bool
 }
 
-// Means reports whether a file matches one of the patterns in f.Paths.
+// The method Means reports whether a file matches one of the patterns in f.Paths.
 func (f Files) Means(file string) bool {
 	return slices.ContainsFunc(f.Paths, func(p string) bool { return matches(p, file) })
 }
 
-// Absent is a test that a file does not exist.
+// The type Absent is a test that a file does not exist.
 type Absent struct{ Path string }
 
-// User tests the user that a component runs as.
+// The type User is a test of the user that a component runs as.
 type User struct{ Program, Name string }
 
-// Authorizers tests the API server's authorizers, which come from a flag or a configuration file.
+// The type Authorizers is a test of the API server's authorizers, which come from a flag or a
+// configuration file.
 type Authorizers struct{ Is Is }
 
 // AnonymousPaths tests which paths allow anonymous requests.
@@ -167,19 +173,20 @@ type AnonymousPaths struct{}
 // have no credentials.
 func HealthPaths() []string { return []string{"/healthz", "/livez", "/readyz"} }
 
-// Is describes the values that a test accepts for a flag or setting. The zero value accepts any
-// value, but not a missing one.
+// The type Is describes the values that a test accepts for a flag or setting. The zero value
+// accepts any value, but not a missing one.
 type Is struct {
 	// If Unset is true, the value may be missing. If Nothing is true, the value must be missing.
 	Unset, Nothing bool
-	// Value, if not "", is the required value.
+	// The field Value holds the required value. It is ignored if it is "".
 	Value string
-	// Not, if not "", is a forbidden value.
+	// The field Not holds a forbidden value. It is ignored if it is "".
 	Not string
-	// Has is a required element of a list, and Lacks a forbidden one.
+	// If the value is a list, it must contain the element in the field Has, and must not contain
+	// the element in the field Lacks.
 	Has, Lacks string
-	// AtLeast, if not 0, is the minimum.
+	// AtLeast is the lowest allowed number. It is ignored if it is 0.
 	AtLeast int
-	// Within, if not empty, lists the allowed elements.
+	// The field Within lists the allowed elements of a list. It is ignored if it is empty.
 	Within []string
 }

@@ -35,7 +35,8 @@ const EtcdUser = "etcd"
 
 const root = "root:root"
 
-// private returns a test that the files have mode 0600. kinstall also sets that mode.
+// The function "private" returns a test that the files have mode 0600. kinstall also sets that
+// mode.
 func private(paths ...string) any { return Files{Paths: paths, Mode: 0o600, Set: true} }
 
 func owned(paths ...string) any { return Files{Paths: paths, Owner: root} }

@@ -71,5 +71,5 @@ func (j *JSON) Close() {}
 
 func (j *JSON) elapsed() float64 { return Seconds(j.now().Sub(j.begin)) }
 
-// Seconds is a duration in seconds, to the millisecond.
+// Seconds converts a duration to seconds, rounded to the nearest millisecond.
 func Seconds(d time.Duration) float64 { return math.Round(d.Seconds()*1000) / 1000 }

@@ -24,8 +24,8 @@ type Live struct {
 	last    string // text of those lines
 }
 
-// NewLive returns a Live display. Elapsed times count from this call. size is called at each
-// redraw.
+// NewLive returns a Live display. Elapsed times count from this call. Each redraw calls size() to
+// get the size of the terminal.
 func NewLive(w io.Writer, hosts []Host, size func() (width, height int), color bool, now func() time.Time) *Live {
 	return &Live{w: w, size: size, color: color, now: now, begin: now(), tracker: newTracker(hosts)}
 }
@@ -74,8 +74,8 @@ func (l *Live) erase() {
 	l.drawn, l.last = 0, ""
 }
 
-// lines returns one line per host and a total line. If the hosts do not all fit, busy hosts are
-// shown first.
+// The lines method returns one line per host, followed by a line with the totals. If the hosts do
+// not all fit, busy hosts are shown first.
 func (l *Live) lines() []string {
 	width, height := l.size()
 	width = max(width, 40) - 1 // leave the last column empty, because some terminals wrap if it is filled

@@ -92,7 +92,7 @@ func (r *Runner) Stop() {
 	r.display.Close()
 }
 
-// step is a running step.
+// A step describes a plan step that is currently running.
 type step struct {
 	id    plan.StepID
 	host  string
@@ -135,7 +135,7 @@ func (p *tracker) get(name string) *hostProgress {
 	return added
 }
 
-// apply updates the progress with an event.
+// The apply method updates the progress with an event.
 func (p *tracker) apply(e provision.Event, now time.Time) {
 	at := p.get(e.Item.Step.Host)
 	if e.Total > 0 {
@@ -199,7 +199,7 @@ func Cause(item plan.Item, err error) string {
 // oneLine escapes text from a host and joins it into one line.
 func oneLine(s string) string { return render.Clean(strings.Join(strings.Fields(s), " ")) }
 
-// seconds formats a duration as "3s" or "1m05s".
+// The seconds function formats a duration as "3s" or "1m05s".
 func seconds(d time.Duration) string {
 	s := int(d / time.Second)
 	if s < 60 {

@@ -1,5 +1,5 @@
-// Ask sends ten small requests per second to each server, until its standard input is closed. Every
-// request uses a new connection.
+// Command ask sends ten small requests per second to each server, until its standard input is
+// closed. Every request uses a new connection.
 //
 //	ask CA-FILE SERVER-NAME TARGET…
 //

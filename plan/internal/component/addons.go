@@ -11,10 +11,10 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Rendered returns the key under which the map of local files (see OperatorFiles) holds an add-on's
-// rendered chart. The key includes the add-on's name, because two add-ons may use the same chart.
-// Compile reads only the first line of that content, which lets the history of applies detect a
-// changed chart.
+// The function Rendered returns the key under which the map of local files (see OperatorFiles)
+// holds an add-on's rendered chart. The key includes the add-on's name, because two add-ons may use
+// the same chart. Compile reads only the first line of that content, which lets the history of
+// applies detect a changed chart.
 func Rendered(a *inventory.Addon) string { return a.Chart + " of " + a.Name }
 
 // ManifestsOf returns the paths of an add-on's manifests. If the add-on has a chart, the list ends
@@ -104,7 +104,7 @@ func (c *Compiler) addons() {
 	}
 }
 
-// manifestObjectsOf returns the objects in an add-on's manifests, and adds them to the map owned.
+// manifestObjectsOf returns the objects in an add-on's manifests, and adds them to the map "owned".
 // An object that is already in that map is skipped. It is an error if kinstall itself defines the
 // object, or if another manifest defines it differently.
 func (c *Compiler) manifestObjectsOf(a *inventory.Addon, owned map[ObjectIdentity]resource.Object) []resource.Object {
@@ -144,7 +144,9 @@ func (c *Compiler) addon(name string, objects []resource.Object, before []model.
 	var workloads []fact.Query
 	var steps []model.StepID
 	for _, r := range objects {
-		if r.IfOwned { // This object is the Helm release's namespace. It does not wait for the add-on's dependencies, because other add-ons may need it earlier.
+		// IfOwned marks the Helm release's namespace. That namespace does not wait for the add-on's
+		// dependencies, because other add-ons may need it earlier.
+		if r.IfOwned {
 			before = append(before, c.Add(model.Cluster, r, c.served()))
 			continue
 		}

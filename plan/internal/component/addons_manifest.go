@@ -81,8 +81,8 @@ func objectsOf(document []byte) ([]object, []FileProblem) {
 	return objects, problems
 }
 
-// unusable returns the reason why kinstall can't apply an object, or "" if it can. An object needs
-// an apiVersion, a kind and a fixed name.
+// The method "unusable" returns the reason why kinstall can't apply an object, or "" if it can. An
+// object needs an apiVersion, a kind and a fixed name.
 func (o object) unusable() string {
 	switch {
 	case o.text("apiVersion") == "":

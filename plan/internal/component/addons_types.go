@@ -38,9 +38,10 @@ var stableKinds = sync.OnceValue(func() *runtime.Scheme {
 	return Must(scheme, groups.AddToScheme(scheme))
 })
 
-// mistyped reports an object's unknown fields and its values of the wrong type, without contacting
-// a cluster. It checks only the types in stableKinds. The path argument locates the object in the
-// YAML document: "" for the whole document, or for example "items[2]." for an item of a list.
+// The method "mistyped" reports an object's unknown fields and its values of the wrong type,
+// without contacting a cluster. It checks only the types in stableKinds. The path argument locates
+// the object in the YAML document: "" for the whole document, or for example "items[2]." for an
+// item of a list.
 func (o object) mistyped(document []byte, path string) []FileProblem {
 	kind := schema.FromAPIVersionAndKind(o.text("apiVersion"), o.kind())
 	if !stableKinds().Recognizes(kind) {
@@ -78,9 +79,9 @@ func (o object) mistyped(document []byte, path string) []FileProblem {
 	return problems
 }
 
-// narrow finds the fields of a value that can't be decoded, and calls report for each. The decoder
-// stops at the first error and does not give its position. narrow therefore decodes each field and
-// list element separately, recursively.
+// The function "narrow" calls report() for each field of a value that can't be decoded. The decoder
+// stops at the first error and does not give its position. The function therefore decodes each
+// field and list element separately, recursively.
 func narrow(value any, path string, decode func(any) error, report func(path string, err error)) {
 	err := decode(value)
 	fields, isMap := value.(map[string]any)

@@ -47,7 +47,8 @@ func (b *Builder) addStep(step model.Step, after ...[]model.StepID) model.StepID
 	return id
 }
 
-// resource returns the resource of a step that was already added, or nil.
+// The resource method returns the resource with the given ID on a host, or nil if it has not been
+// added.
 func (b *Builder) resource(host string, id resource.ID) resource.Resource {
 	if i, ok := b.places[model.NewStepID(host, id)]; ok {
 		return b.Steps[i].Resource
@@ -65,9 +66,9 @@ type Authorities interface {
 	Chain(name string) []byte
 	// SHA256 returns the digest of one of a CA's files, or "" if the file does not exist.
 	SHA256(name string, part resource.Part) string
-	// Encrypted reports whether a CA's private key file is encrypted.
+	// The method Encrypted reports whether a CA's private key file is encrypted.
 	Encrypted(name string) bool
-	// Exists reports whether the CA exists.
+	// The method Exists reports whether the CA exists.
 	Exists(name string) bool
 	// Stage returns the stage of the CA's rotation that this plan will reach, or "" if the plan
 	// does not rotate the CA.

@@ -226,9 +226,9 @@ func (c *Compiler) certificate(row certificateRow, h inventory.Host) resource.Ce
 	return cert
 }
 
-// credentials returns a host's certificates and keys at the given paths, for use as inputs of a
-// unit or static pod. A unit or pod starts only after its inputs exist, and restarts when an input
-// changes.
+// The credentials method returns a host's certificates and keys at the given paths, for use as
+// inputs of a unit or static pod. A unit or pod starts only after its inputs exist, and restarts
+// when an input changes.
 func (c *Compiler) credentials(h inventory.Host, paths ...string) []resource.Input {
 	var inputs []resource.Input
 	for _, path := range paths {

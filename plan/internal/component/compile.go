@@ -21,7 +21,7 @@ import (
 	"github.com/kinstall/kinstall/templates"
 )
 
-// state is the desired state of a cluster.
+// The state type is the result of Compile: the desired state of a cluster.
 type state struct {
 	Steps        []model.Step // sorted so that each step comes after its dependencies
 	Addresses    []model.AddressRow
@@ -126,7 +126,7 @@ func (c *Compiler) warn(summary, detail string, args ...any) {
 	c.diags = append(c.diags, &hcl.Diagnostic{Severity: hcl.DiagWarning, Summary: summary, Detail: fmt.Sprintf(detail, args...)})
 }
 
-// check reports settings that are valid in an inventory but can't be compiled.
+// The check method reports settings that are valid in an inventory but can't be compiled.
 func (c *Compiler) check() {
 	inv := c.Inventory
 	for _, path := range OperatorFiles(inv) {
@@ -225,8 +225,8 @@ func (c *Compiler) Addresses() []model.AddressRow {
 	return rows
 }
 
-// file adds a file to a host. The content is rendered from the template that has the same path as
-// the file.
+// The file method adds a file to a host. The content is rendered from the template that has the
+// same path as the file.
 func (c *Compiler) file(host, path string, data any, after ...[]model.StepID) resource.File {
 	return c.content(host, path, c.Templates.Render(path[1:], data), after...)
 }
@@ -235,14 +235,14 @@ func (c *Compiler) content(host, path string, content []byte, after ...[]model.S
 	return c.shared(host, NewFile(path, content), after...)
 }
 
-// shared adds a file whose content is already rendered. This lets callers render a file that lists
-// all hosts only once, instead of once for each host.
+// The method "shared" adds a file whose content is already rendered. This lets callers render a
+// file that lists all hosts only once, instead of once for each host.
 func (c *Compiler) shared(host string, f resource.File, after ...[]model.StepID) resource.File {
 	f.Mode = c.mode(f.Path)
 	return c.place(host, f, after...)
 }
 
-// place adds a step that writes a file after the file's directory exists.
+// The place method adds a step that writes a file after the file's directory exists.
 func (c *Compiler) place(host string, f resource.File, after ...[]model.StepID) resource.File {
 	c.Add(host, f, append(after, c.parents(host, f.Path))...)
 	return f
@@ -253,7 +253,7 @@ func NewFile(path string, content []byte) resource.File {
 	return resource.File{Path: path, Content: string(content), SHA256: resource.SHA256(content)}
 }
 
-// script renders a template and adds the result as an executable file.
+// The script method renders a template and adds the result as an executable file.
 func (c *Compiler) script(host, path string, data any, after ...[]model.StepID) resource.File {
 	f := NewFile(path, c.Templates.Render(path[1:], data))
 	f.Mode = 0o755
@@ -276,7 +276,8 @@ func (c *Compiler) validatedFile(host, path string, test resource.ConfigTest, da
 	return c.place(host, f, after...)
 }
 
-// mode returns the mode that the hardening rules require for a file, or 0 for the default.
+// The mode method returns the file mode that the hardening rules require for a file, or 0 for the
+// default.
 func (c *Compiler) mode(path string) uint32 {
 	mode, known := c.modes[path]
 	if !known {
@@ -291,15 +292,15 @@ func (c *Compiler) hardeningFlags(program string) map[string]string {
 	return hardening.Flags(program, c.Inventory.Cluster.Hardening, c.Inventory.Cluster.Version)
 }
 
-// directory adds a directory to a host. Several components may add the same directory. The step
-// also creates missing parent directories, so it does not wait for the parents' steps. This lets a
-// single script create all directories of a host.
+// The directory method adds a directory to a host. Several components may add the same directory.
+// The step also creates missing parent directories, so it does not wait for the parents' steps.
+// This lets a single script create all directories of a host.
 func (c *Compiler) directory(host, path string, mode uint32, after ...[]model.StepID) {
 	c.Add(host, resource.Directory{Path: path, Ownership: resource.Ownership{Mode: mode}}, after...)
 }
 
-// parents returns the step that creates a path's closest parent directory, among the directories
-// that were added so far. It returns nil if there is no such step.
+// The parents method returns the step that creates a path's closest parent directory, among the
+// directories that were added so far. It returns nil if there is no such step.
 func (c *Compiler) parents(host, of string) []model.StepID {
 	for dir := path.Dir(of); dir != "/" && dir != "."; dir = path.Dir(dir) {
 		id := model.NewStepID(host, resource.Directory{Path: dir}.ID())
@@ -310,7 +311,7 @@ func (c *Compiler) parents(host, of string) []model.StepID {
 	return nil
 }
 
-// release returns the named release for a host's architecture.
+// The release method returns the named release for a host's architecture.
 func (c *Compiler) release(h inventory.Host, name string) Release {
 	if r, ok := c.releases[Release{Name: name, Architecture: h.Arch()}.PinName()]; ok {
 		return r

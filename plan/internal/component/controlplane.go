@@ -24,9 +24,9 @@ import (
 // Otherwise the pods would crash, and the kubelet would delay their restart.
 //
 // As with kubeadm, the controller manager and scheduler connect to their own host's API server, so
-// a load balancer outage does not stop them. They restart when that API server restarts. Their
-// rolling update checks their instances on the other hosts, so it waits until all API servers are
-// healthy.
+// a load balancer outage does not stop them. They restart when that API server restarts. They are
+// updated only when all API servers are healthy, because their rolling update also checks the
+// instances on the other hosts.
 //
 // A pod mounts each file that it reads, and is restarted when a file changes. The API server mounts
 // the whole PKI directory instead, because it reloads its certificates without a restart. After its
@@ -146,9 +146,10 @@ func (c *Compiler) staticPod(h inventory.Host, p staticPod) {
 		model.InputSteps(h.Name, manifest.Inputs), model.InputSteps(h.Name, p.reread), model.IDOf(h.Name, c.names), c.parents(h.Name, manifest.Path), p.after)
 }
 
-// mounts returns the pod's mounts: its files, the keys of its certificates, and the system's CA
-// bundle. If a mounted file is replaced on the host, the pod still sees the old content. A pod that
-// reloads certificates therefore mounts the whole PKI directory instead of single files.
+// The mounts method returns the pod's mounts: its files, the keys of its certificates, and the
+// system's CA bundle. If a mounted file is replaced on the host, the pod still sees the old
+// content. A pod that reloads certificates therefore mounts the whole PKI directory instead of
+// single files.
 func (p staticPod) mounts() []mount {
 	var all []mount
 	files := p.files
@@ -331,8 +332,8 @@ func healthzURL(address string, port int, path string) string {
 }
 
 // probeAddress returns the address at which the kubelet and kinstall probe a component: loopback,
-// unless the user set one specific bind address. A wildcard address includes loopback, and during a
-// rolling update to a wildcard address, the remaining nodes still listen only on loopback.
+// unless the user set one specific bind address. Loopback is also used for a wildcard bind address.
+// The probe then works during a rolling update too, while some nodes still listen only on loopback.
 func probeAddress(h inventory.Host, args map[string]string) string {
 	bind, err := netip.ParseAddr(args["bind-address"])
 	if err != nil || bind.IsUnspecified() {

@@ -137,7 +137,8 @@ func formatJSON(settings map[string]any) []byte {
 	return append(Must(json.MarshalIndent(settings, "", "  ")), '\n')
 }
 
-// partDigest returns a digest of the settings whose keys the function argument selects.
+// partDigest returns a digest of a subset of the settings. A setting is included if has() returns
+// true for its key.
 func partDigest(settings map[string]any, has func(key string) bool) string {
 	part := map[string]any{}
 	for key, value := range settings {

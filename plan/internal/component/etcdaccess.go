@@ -19,8 +19,8 @@ type EtcdUser struct {
 	// the permissions of such a role.
 	Role   string
 	grants []fact.EtcdGrant
-	// The on function reports whether an inventory needs the user. If it is nil, the user is always
-	// needed.
+	// The function in the field "on" reports whether an inventory needs the user. If it is nil, the
+	// user is always needed.
 	on func(*inventory.Inventory) bool
 }
 

@@ -12,8 +12,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// gates adds the health checks between the stages of an installation. API servers wait for etcd.
-// Workers wait for all API servers and the load balancer. Finally, every node must be Ready.
+// The gates method adds the health checks between the stages of an installation. API servers wait
+// for etcd. Workers wait for all API servers and the load balancer. Finally, every node must be
+// Ready.
 func (c *Compiler) gates() {
 	inv := c.Inventory
 	var members, servers [][]model.StepID
@@ -95,8 +96,8 @@ func balancerGate(host string, b BalancerKind) resource.Gate {
 	return resource.Gate{Check: throughBalancer(host), Watches: []resource.Process{{Host: host, Unit: b.Unit}}}
 }
 
-// served returns the health checks that show that the API is available. Steps that apply Kubernetes
-// objects wait for them.
+// The method "served" returns the health checks for the API's availability. Steps that apply
+// Kubernetes objects wait for them.
 func (c *Compiler) served() []model.StepID {
 	if !c.Inventory.BalancesLocally() {
 		return model.IDOf(model.Cluster, c.endpointGate())
@@ -141,9 +142,9 @@ var DNSDeployment = resource.Object{APIVersion: "apps/v1", Kind: "Deployment", N
 // resolve names.
 var UsableGate = resource.Gate{Check: resource.Check{Kind: resource.CheckUsable}}.ID()
 
-// usable adds the pods that test the network, and the final health check, which waits until those
-// pods work. The check runs after every step that is needed to start pods, carry their traffic or
-// resolve names.
+// The method "usable" adds the pods that test the network, and the final health check, which waits
+// until those pods work. The check runs after every step that is needed to start pods, carry their
+// traffic or resolve names.
 func (c *Compiler) usable() {
 	inv := c.Inventory
 	var after []model.StepID

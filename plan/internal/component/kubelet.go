@@ -9,7 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// schedules maps a host's state in the inventory to the scheduling state of its node.
+// This table maps a host's state in the inventory to the scheduling state of its node.
 var schedules = map[string]resource.Schedule{
 	inventory.StateActive:   resource.Active,
 	inventory.StateCordoned: resource.Cordoned,
@@ -163,8 +163,9 @@ const bootstrapConfig = "/run/kinstall/bootstrap-kubelet.conf"
 // kinstall's file to this path before each start, and the kubelet uses only the copy.
 const copiedKubeconfig = "/run/kinstall/kubelet.conf"
 
-// joins reports whether a kubelet requests its first certificate from the cluster. Kubelets on
-// control-plane nodes never do, because the first of them starts before any API server exists.
+// The function "joins" reports whether a kubelet requests its first certificate from the cluster.
+// Kubelets on control-plane nodes never do, because the first of them starts before any API server
+// exists.
 func joins(inv *inventory.Inventory, h inventory.Host) bool {
 	return inv.Kubelet.Certificates == inventory.CertificatesRotated && !h.Has(inventory.RoleMaster)
 }
@@ -178,8 +179,8 @@ func (c *Compiler) rotatedCertificate(h inventory.Host, server string) resource.
 	return rotated
 }
 
-// rotated converts a row of the certificate table to a certificate that the kubelet renews itself
-// and stores in a separate file.
+// The method "rotated" converts a row of the certificate table to a certificate that the kubelet
+// renews itself and stores in a separate file.
 func (c *Compiler) rotated(row certificateRow, h inventory.Host, file string) resource.RotatedCertificate {
 	wanted := c.certificate(row, h)
 	takes := resource.Pair{Path: wanted.Path, KeyPath: wanted.KeyPath}
@@ -188,7 +189,7 @@ func (c *Compiler) rotated(row certificateRow, h inventory.Host, file string) re
 }
 
 // firstCertificate adds the first client certificate of a kubelet that later renews the certificate
-// itself. The needs parameter lists the kubelet's other dependencies.
+// itself. The parameter "needs" lists the kubelet's other dependencies.
 func (c *Compiler) firstCertificate(h inventory.Host, needs [][]model.StepID) []model.StepID {
 	rotated := c.rotatedCertificate(h, c.server(h))
 	after := [][]model.StepID{model.IDOf(model.Operator, resource.Authority{Name: layout.AuthorityKubernetes}), c.parents(h.Name, layout.KubeletClientPair)}

@@ -21,8 +21,8 @@ import (
 type BalancerKind struct {
 	Kind     string
 	Packages []string
-	// disables maps a package name to a symlink that the package installs and kinstall disables,
-	// such as nginx's default site. See resource.Package.
+	// The field "disables" maps a package name to a symlink that the package installs, such as
+	// nginx's default site. kinstall disables that symlink. See resource.Package.
 	disables map[string]string
 	Unit     string // the systemd unit, which reloads or restarts when a file or package changes
 	Program  string // process name
@@ -32,23 +32,25 @@ type BalancerKind struct {
 	// Local is true if every node runs an instance for its own use. Otherwise the load balancer
 	// runs on the hosts that the inventory lists for it.
 	Local bool
-	// Quit is the signal that makes the balancer stop listening but keep its open connections.
+	// The field Quit names the signal that makes the balancer stop listening but keep its open
+	// connections.
 	Quit string
-	// Listens is the pattern that finds the API's listening port in the balancer's configuration.
-	// It is nil if no other host connects to the balancer.
+	// The field Listens holds the pattern that finds the API's listening port in the balancer's
+	// configuration. It is nil if no other host connects to the balancer.
 	Listens *regexp.Regexp
-	// allowed lists the SELinux booleans that the balancer needs to connect to API servers.
+	// The field "allowed" lists the SELinux booleans that the balancer needs to connect to API
+	// servers.
 	allowed []string
 	// webServer is true if SELinux treats the balancer as a web server, which may listen on only a
 	// few ports.
 	webServer bool
-	// idle lists the systemd units that the balancer's packages start but that kinstall does not
-	// need.
+	// The field "idle" lists the systemd units that the balancer's packages start but that kinstall
+	// does not need.
 	idle []string
-	// Asks reports whether the balancer polls each API server's readiness. Such a balancer notices
-	// that a server is shutting down, and stops sending it new connections (see ShutdownDelay). For
-	// a balancer that does not poll, kinstall must mark the server as down in the balancer's
-	// configuration before it restarts the server.
+	// The function in the field Asks reports whether the balancer polls each API server's
+	// readiness. Such a balancer notices that a server is shutting down, and stops sending it new
+	// connections (see ShutdownDelay). For a balancer that does not poll, kinstall must mark the
+	// server as down in the balancer's configuration before it restarts the server.
 	Asks func(*inventory.Inventory) bool
 }
 
@@ -59,7 +61,8 @@ type balancerFile struct {
 	// Upstream is true if the file lists the API servers and listeners. The file's template is then
 	// rendered with the upstream struct as its data.
 	Upstream bool
-	// restart is true if a change to the file needs a restart. Other files need only a reload.
+	// The field "restart" is true if a change to the file needs a restart. Other files need only a
+	// reload.
 	restart bool
 	// folder is true if kinstall creates the file's directory.
 	folder bool
@@ -118,7 +121,7 @@ func (b BalancerKind) PortIn(config []byte) int {
 	return port
 }
 
-// On reports whether a host runs this load balancer.
+// The method On reports whether a host runs this load balancer.
 func (b BalancerKind) On(inv *inventory.Inventory, h inventory.Host) bool {
 	if b.Local {
 		return h.IsNode()
@@ -253,7 +256,7 @@ func (c *Compiler) upstream(b BalancerKind, h inventory.Host) upstream {
 	return data
 }
 
-// targets returns the backend servers of a user-defined listener.
+// The targets method returns the backend servers of a user-defined listener.
 func (c *Compiler) targets(l *inventory.Listener) []upstreamServer {
 	var servers []upstreamServer
 	for _, h := range c.Inventory.Hosts {
@@ -265,9 +268,10 @@ func (c *Compiler) targets(l *inventory.Listener) []upstreamServer {
 	return servers
 }
 
-// drains renders, for each API server, a variant of a load balancer's configuration that marks this
-// server as down. The rolling update uses the variant while it restarts the server. No variants are
-// needed if the balancer polls the servers' readiness, or if there is only one API server.
+// The drains method renders one variant of a load balancer's configuration for each API server. The
+// variant marks that server as down. The rolling update uses the variant while it restarts the
+// server. No variants are needed if the balancer polls the servers' readiness, or if there is only
+// one API server.
 func (c *Compiler) drains(b BalancerKind, host string, file resource.File, data upstream) {
 	if len(data.Servers) < 2 || b.Asks(c.Inventory) {
 		return
@@ -281,8 +285,8 @@ func (c *Compiler) drains(b BalancerKind, host string, file resource.File, data 
 	}
 }
 
-// server returns the API address for a host's components. A control-plane node uses its own API
-// server, so that it depends on no other host.
+// The server method returns the API address for a host's components. A control-plane node uses its
+// own API server, so that it depends on no other host.
 func (c *Compiler) server(h inventory.Host) string {
 	switch {
 	case h.Has(inventory.RoleMaster):
@@ -320,13 +324,13 @@ func CheckInterval(inv *inventory.Inventory) time.Duration {
 
 // ShutdownDelay returns how long a terminating API server keeps serving while it reports that it is
 // not ready. A load balancer needs two failed checks to stop using the server. The first check
-// happens within CheckInterval, and the second half a second later. The rest of the delay is a
-// safety margin.
+// happens within CheckInterval, and the next one follows 0.5 seconds later. The rest of the delay
+// is a safety margin.
 func ShutdownDelay(inv *inventory.Inventory) time.Duration {
 	return CheckInterval(inv) + 2*time.Second
 }
 
-// duration formats a duration for nginx and HAProxy.
+// The duration function formats a duration for nginx and HAProxy.
 func duration(d time.Duration) string {
 	for _, unit := range []struct {
 		of   time.Duration

@@ -59,8 +59,8 @@ func (c *Compiler) localSteps(before []byte) {
 	c.encryptionKeys()
 	lock := c.lock
 	lock.Subnets = c.Subnets
-	// Don't copy digests that the inventory pins to the lock file. A wrong digest would remain
-	// there after the inventory is corrected.
+	// If the inventory pins a digest, leave that digest out of the lock file. Otherwise a wrong
+	// digest would remain in the lock file after the inventory is corrected.
 	lock.Artifacts = maps.Clone(lock.Artifacts)
 	for _, r := range Releases(c.Inventory) {
 		if c.Inventory.Artifacts.SHA256[r.PinName()] != "" {

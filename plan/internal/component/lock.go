@@ -83,7 +83,8 @@ func AllocateSubnetsV6(inv *inventory.Inventory, lock inventory.Lock) (map[strin
 	})
 }
 
-// family holds the pod network settings of one IP family, and their attribute names for messages.
+// The family type holds the pod network settings of one IP family, and their attribute names for
+// messages.
 type family struct {
 	podCIDR, podSubnetSize, podSubnet string
 	pods                              netip.Prefix
@@ -142,13 +143,13 @@ func allocate(nodes []*inventory.Host, lock map[string]netip.Prefix, f family) (
 	return subnets, nil
 }
 
-// Within reports whether outer contains inner.
+// The function Within reports whether the first prefix is contained in the second one.
 func Within(inner, outer netip.Prefix) bool {
 	return inner.Bits() >= outer.Bits() && outer.Overlaps(inner)
 }
 
-// last returns the larger of two overlapping prefixes. The larger prefix contains the smaller one,
-// so its last address is the highest address of both.
+// The function "last" returns the larger of two overlapping prefixes. The larger prefix contains
+// the smaller one, so its last address is the highest address of both.
 func last(a, b netip.Prefix) netip.Prefix {
 	if a.Bits() < b.Bits() {
 		return a
@@ -156,8 +157,8 @@ func last(a, b netip.Prefix) netip.Prefix {
 	return b
 }
 
-// following returns the next prefix of the given size after p. The result is invalid at the end of
-// the address space.
+// The function "following" returns the next prefix of the given size after p. The result is invalid
+// at the end of the address space.
 func following(p netip.Prefix, size int) netip.Prefix {
 	bytes := p.Addr().AsSlice()
 	for bit := p.Bits(); bit < len(bytes)*8; bit++ {

@@ -13,9 +13,9 @@ import (
 // WrittenBy is the header of generated files that are a plain list of settings.
 const WrittenBy = "# Written by kinstall.\n"
 
-// merged applies a user's settings to a rendered configuration file, with the given merge function.
-// Results are cached, because merging is the slowest part of compiling a host, and most hosts have
-// the same settings.
+// The method "merged" applies a user's settings to a rendered configuration file, with the given
+// merge function. Results are cached, because merging is the slowest part of compiling a host, and
+// most hosts have the same settings.
 func (c *Compiler) merged(document []byte, user map[string]any, merge func([]byte, map[string]any) []byte) []byte {
 	key := string(document) + string(Must(json.Marshal(user))) // values decoded from HCL always encode as JSON
 	text, known := c.merges[key]
@@ -35,7 +35,7 @@ func MergedYAML(document []byte, user map[string]any) []byte {
 	return written(inventory.Merged(base, user))
 }
 
-// written returns a configuration as YAML with the WrittenBy header.
+// The function "written" returns a configuration as YAML with the WrittenBy header.
 func written(config any) []byte {
 	return append([]byte(WrittenBy), Must(yaml.Marshal(config))...)
 }

@@ -64,8 +64,8 @@ func KubeProxyMetricsAddress(inv *inventory.Inventory, h inventory.Host) string 
 	return HostPort(h.Address, layout.KubeProxyMetricsPort)
 }
 
-// AddMetricsPorts adds the exposed metrics ports to need, the map of ports that must be free on a
-// host. It skips a port that the installed component itself already uses.
+// AddMetricsPorts adds the exposed metrics ports to the map "need", which lists the ports that must
+// be free on a host. It skips a port that the installed component itself already uses.
 //
 // Installed hosts must be checked too. While a component listens only on loopback, another program
 // can use the same port on the host's address.

@@ -10,9 +10,9 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// network adds a node's part of the pod network: the CNI configuration with the node's subnet, the
-// firewall rules, and the routes or tunnels to the other nodes. It adds nothing for an external
-// network.
+// The network method adds a node's part of the pod network: the CNI configuration with the node's
+// subnet, the firewall rules, and the routes or tunnels to the other nodes. It adds nothing for an
+// external network.
 //
 // The apply sets each route and rule directly. To restore them after a reboot, a systemd unit runs
 // an idempotent script that sets the same routes and rules.
@@ -36,7 +36,9 @@ func (c *Compiler) network(h inventory.Host) {
 	if c.Inventory.DualStack() {
 		addressV6 = h.AddressV6.String()
 	}
-	var own []string // the host's addresses, with which it skips the routes to itself in the shared route table
+	// All hosts share one route table. A host uses its own addresses to recognize and skip the
+	// routes that point to itself.
+	var own []string
 	if h.RunsContainers() && n.Kind == inventory.NetworkRoutes && len(c.containerHosts) > 1 {
 		own = append(own, h.Address.String())
 		if addressV6 != "" {

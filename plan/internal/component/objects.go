@@ -31,7 +31,7 @@ const noUpstreams = "none"
 // inserted into YAML text, so they can't inject keys or objects.
 type object map[string]any
 
-// objects renders a template and returns its YAML documents in order.
+// The objects method renders a template and returns its YAML documents in order.
 func (c *Compiler) objects(name string) []object {
 	var objects []object
 	for _, document := range bytes.Split(c.Templates.Render(name, nil), []byte("\n---\n")) {
@@ -48,8 +48,8 @@ func (o object) kind() string {
 	return o.text("kind")
 }
 
-// set stores a value at a path of keys (string) and indices (int). It creates missing maps. Lists
-// and their elements must already exist.
+// The set method stores a value at a path of keys (string) and indices (int). It creates missing
+// maps. Lists and their elements must already exist.
 func (o object) set(value any, path ...any) {
 	at := any(map[string]any(o))
 	for i, step := range path {
@@ -82,7 +82,7 @@ func (o object) set(value any, path ...any) {
 	}
 }
 
-// at returns the value at a path of keys and indices, or nil if there is none.
+// The method "at" returns the value at a path of keys and indices, or nil if there is none.
 func (o object) at(path ...any) any {
 	at := any(map[string]any(o))
 	for _, step := range path {
@@ -101,7 +101,7 @@ func (o object) at(path ...any) any {
 	return at
 }
 
-// text returns the string at a path, or "" if there is none.
+// The text method returns the string at a path, or "" if there is none.
 func (o object) text(path ...any) string {
 	s, _ := o.at(path...).(string)
 	return s
@@ -163,8 +163,8 @@ func (c *Compiler) Corefile() []byte {
 	})
 }
 
-// spread distributes a Deployment's pods across the values of the given node labels. The
-// constraints are preferences and never block scheduling.
+// The spread function distributes a Deployment's pods across the values of the given node labels.
+// The constraints are preferences and never block scheduling.
 func spread(deployment object, labels []string) {
 	var constraints []any
 	for _, label := range labels {

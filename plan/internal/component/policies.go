@@ -23,7 +23,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// policies collects an API server's configuration files other than its credentials.
+// The policies type collects an API server's configuration files other than its credentials.
 type policies struct {
 	flags  map[string]string
 	files  []resource.Input
@@ -75,7 +75,8 @@ func (c *Compiler) audit(h inventory.Host, p *policies) {
 	p.after = append(p.after, model.IDOf(h.Name, resource.Directory{Path: dir})...)
 }
 
-// private adds a file that only root can read. It appends a final newline if that is missing.
+// The method "private" adds a file that only root can read. It appends a final newline if that is
+// missing.
 func (c *Compiler) private(host, path string, content []byte, sensitive bool) resource.File {
 	if !bytes.HasSuffix(content, []byte("\n")) {
 		content = append(slices.Clone(content), '\n')

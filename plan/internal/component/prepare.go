@@ -11,10 +11,11 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// setting is a name and a value, for templates to range over.
+// A setting is a name and a value. Templates iterate over lists of settings.
 type setting struct{ Name, Value string }
 
-// settings merges maps of settings and sorts the result by name. Later maps take precedence.
+// The settings function merges maps of settings and sorts the result by name. Later maps take
+// precedence.
 func settings(tables ...map[string]string) []setting {
 	merged := map[string]string{}
 	for _, table := range tables {
@@ -117,7 +118,8 @@ func (c *Compiler) HostLines() []hostLine {
 	return lines
 }
 
-// modules returns the kernel modules for container file systems, bridges and kube-proxy's mode.
+// The modules method returns the kernel modules for container file systems, bridges and
+// kube-proxy's mode.
 func (c *Compiler) modules(h inventory.Host) []string {
 	if !h.RunsContainers() {
 		return nil
@@ -146,7 +148,7 @@ var nodeMinimums = map[string]string{
 }
 
 // sysctls returns the kernel parameters that containers need, and the additional parameters from
-// the inventory. The inventory can't override a required parameter.
+// the inventory. Inventory validation rejects a value that conflicts with a required parameter.
 func (c *Compiler) sysctls(h inventory.Host) []resource.Sysctl {
 	var node, minimums map[string]string
 	if h.RunsContainers() {
@@ -209,16 +211,16 @@ func (c *Compiler) nodePackages() []string {
 // Condition selects the hosts that a table row applies to.
 type Condition func(*inventory.Inventory, inventory.Host) bool
 
-// directory describes one of the directories that kinstall creates on hosts.
+// The directory type describes one of the directories that kinstall creates on hosts.
 type directory struct {
 	path string
 	mode uint32
 	on   Condition
 }
 
-// directories lists the directories that several components share, or that a component does not
-// create itself. Parents come first. kinstall creates the directories early, so that no component
-// creates them with another mode.
+// The directories function lists the directories that several components share, or that a component
+// does not create itself. Parents come first. kinstall creates the directories early, so that no
+// component creates them with another mode.
 func directories() []directory {
 	return []directory{
 		{"/etc/kubernetes", 0o755, hasPKI},

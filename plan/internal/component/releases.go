@@ -57,8 +57,8 @@ func (r Release) PinName() string {
 // IsImage reports whether the release is an image archive and not software.
 func (r Release) IsImage() bool { return r.Image != "" }
 
-// Pinned reports whether the lock file stores the release's digest. The result is false for a local
-// archive: the user may change that file, so its digest is computed on every run.
+// The method Pinned reports whether the lock file stores the release's digest. The result is false
+// for a local archive: the user may change that file, so its digest is computed on every run.
 func (r Release) Pinned() bool { return !path.IsAbs(r.Location) }
 
 // Releases returns every artifact and image archive that an inventory needs, in a fixed order. The
@@ -233,8 +233,8 @@ func members(from, to string, names ...string) []resource.Member {
 	return all
 }
 
-// Pulled returns the release of an image without an official archive. Its path in a mirror is
-// REPOSITORY/TAG.tar or REPOSITORY/TAG-arm64.tar.
+// The function Pulled returns the release of an image without an official archive. Its path in a
+// mirror is REPOSITORY/TAG.tar or REPOSITORY/TAG-arm64.tar.
 func Pulled(name, architecture, reference string) Release {
 	repository, version := reference, "latest"
 	if named, digest, ok := strings.Cut(reference, "@"); ok {
