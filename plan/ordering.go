@@ -15,7 +15,7 @@ type Phase struct {
 	Seen string `json:"seen,omitempty"`
 }
 
-// ordering returns the view of the delta that the ordering rules work on.
+// The method ordering returns the view of the delta that the ordering rules work on.
 func (d *Delta) ordering() *order.Graph {
 	g := &order.Graph{
 		Plan: d.Plan.index(), Observed: d.Observed, Unreachable: d.Unreachable, Leaving: d.Leaving,

@@ -81,8 +81,8 @@ func (p *Plan) KeyRecord(observed Observed) (record keyset.Record, hosts []strin
 	}
 	for _, name := range AuthorityNames() {
 		// If the hosts don't trust the recorded signing key, the record is outdated: an earlier
-		// version of kinstall has rotated the key without updating the record. Believe the hosts'
-		// files.
+		// version of kinstall has rotated the key without updating the record. Use the keys in the
+		// hosts' files instead.
 		inUse := slices.Concat(p.trustedByHosts(observed, controlPlane, name)...)
 		if key, ok := record.Keys[name]; ok && len(inUse) > 0 && !slices.Contains(inUse, key.Signer) {
 			record = record.Retire(name, inUse)

@@ -36,8 +36,8 @@ type Plan struct {
 	restores  *resource.Snapshot // the backup to restore, or nil
 	rotates   string             // the CA to rotate, or ""
 	reset     *reset             // the options for resetting removed hosts; nil if they are not reset and keep their data
-	// keyring holds the encryption keys that are in use at the end of the apply. The field keys
-	// holds the key files in the pki directory, by name.
+	// The keyring field holds the encryption keys that are in use at the end of the apply. The keys
+	// field holds the key files in the pki directory, by name.
 	keyring resource.Keyring
 	keys    map[string]resource.EncryptionKeyFile
 	// pki describes the pki directory, for Plan.CheckPKI. It is nil if there is nothing to check.

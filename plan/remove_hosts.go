@@ -62,9 +62,9 @@ func (p *Plan) DepartureQueries(leaving []Departure) []fact.Query {
 	return queries
 }
 
-// remember returns the information about a host that the control-plane nodes store: its addresses,
-// SSH login and roles. kinstall needs it to remove the host after the host is deleted from the
-// inventory. The result is empty if the host was not reached.
+// The method remember returns the information about a host that the control-plane nodes store: its
+// addresses, SSH login and roles. kinstall needs it to remove the host after the host is deleted
+// from the inventory. The result is empty if the host was not reached.
 func (p *Plan) remember(name string, observed Observed) fact.Record {
 	o, ok := observed.Hosts[name]
 	h, _ := p.index().Host(name)
@@ -142,7 +142,7 @@ func checkDepartures(p *Plan, observed Observed, leaving []Departure) []Problem 
 	return append(problems, checkMasters(p, observed)...)
 }
 
-// arriving returns the sorted names of the nodes that have not joined the cluster yet.
+// The function arriving returns the sorted names of the nodes that have not joined the cluster yet.
 func arriving(p *Plan, observed Observed) []string {
 	var names []string
 	for _, h := range p.Inventory.Nodes() {
@@ -154,8 +154,8 @@ func arriving(p *Plan, observed Observed) []string {
 	return names
 }
 
-// checkMasters reports an inventory in which all control-plane nodes are new while other hosts are
-// nodes of a running cluster. Applying it would create a second cluster.
+// checkMasters reports a problem if all control-plane nodes in the inventory are new, but other
+// hosts already belong to a running cluster. Applying that inventory would create a second cluster.
 func checkMasters(p *Plan, observed Observed) []Problem {
 	if p.limited || !p.Inventory.Kubernetes() {
 		return nil

@@ -42,8 +42,8 @@ func Dismantle(inv *inventory.Inventory, how resource.Reset) *Plan {
 // Dismantles reports whether the plan uninstalls the whole cluster.
 func (p *Plan) Dismantles() bool { return p.reset != nil && p.reset.all }
 
-// named adds the hosts that the user named to leaving, which is the list of hosts to remove. If a
-// host is already in the list, named only attaches its host block, which has the SSH settings.
+// The method named extends the list of hosts to remove with the hosts in r.hosts. If a host is
+// already in the list, the method only attaches its host block, which has the SSH settings.
 func (r *reset) named(leaving []Departure) []Departure {
 	if r == nil {
 		return leaving

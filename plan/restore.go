@@ -22,10 +22,10 @@ func (p *Plan) Restore(s resource.Snapshot) *Plan {
 	return other
 }
 
-// RevisionBump is the amount by which a restore raises etcd's revision above any revision that
-// clients may have seen, at a minimum. Without it, clients could see the same revision twice with
-// different content. The value comes from etcd's documentation, and is more than a week of writes
-// at 1500 writes a second.
+// RevisionBump is a safety margin for a restore. The restored etcd starts at least this many
+// revisions above any revision that clients may have seen. Without the margin, clients could see
+// the same revision twice with different content. The value comes from etcd's documentation, and is
+// more than a week of writes at 1500 writes a second.
 const RevisionBump = 1_000_000_000
 
 // maxBumps limits a search in etcdRestores. To resume an interrupted restore, that function must
@@ -49,7 +49,7 @@ func (p *Plan) etcdRestores(observed Observed) []resource.EtcdRestore {
 	for _, h := range inv.With(inventory.RoleEtcd) {
 		seed.Members[h.Name] = []string{peerURL(*h)}
 		facts, _ := observed.Learnt(h.Name)
-		data, _ := facts.EtcdData(seed.Log) // an unreachable member is reported separately
+		data, _ := facts.EtcdData(seed.Log) // ignore the error: checkRestore reports unreachable members
 		had = append(had, data.ClusterID)
 	}
 	after := func(cluster uint64, bumps int64) resource.EtcdSnapshot {

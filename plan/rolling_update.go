@@ -43,20 +43,22 @@ type KeptFile struct {
 	Secret bool   // the saved copy is deleted as soon as no rollback needs it
 }
 
-// turns returns a Turn for each changed service that needs a rolling update. These are the services
-// that are running or have run before. A new instance starts without waiting, because the existing
-// instances may need it.
+// The method turns returns a Turn for each changed service that needs a rolling update. These are
+// the services that are running or have run before. A new instance starts without waiting, because
+// the existing instances may need it.
 //
 // A running service needs no rolling update if it has never passed a health check. For example,
 // after an unfinished first installation, container runtimes and load balancers may run without any
 // API server. Their health checks need the API, so they would wait for steps that come later.
 //
-// A service with an expired certificate counts as not running. This can happen after a year without
-// power. All such instances change at once, because each would otherwise wait for the other
-// instances to be healthy.
+// A service with an expired certificate counts as not running. Certificates can expire while a
+// cluster is powered off for a year. All such instances change at once, because each would
+// otherwise wait for the other instances to be healthy.
 func (d *Delta) turns() []Turn {
 	ended := d.expiredCertificates()
-	living, changes := map[string]bool{}, false // living holds the groups with an instance that is running and has been healthy
+	// The map "living" holds each group that has a running instance which has passed a health
+	// check.
+	living, changes := map[string]bool{}, false
 	for i := range d.Items {
 		item := &d.Items[i]
 		r := item.Step.Rollout
@@ -213,8 +215,8 @@ func (d *Delta) withoutUnreadyNode(step Step) *Rollout {
 	return &rest
 }
 
-// keep records the files and directory owners that a step replaces, so that they can be rolled
-// back.
+// The method keep records the files and directory owners that a step replaces, so that they can be
+// rolled back.
 func (t *Turn) keep(item Item, facts fact.Set) {
 	id := item.Step.ID()
 	record, _ := facts.Host.State.Record(string(item.Step.Resource.ID()))

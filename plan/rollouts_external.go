@@ -48,14 +48,18 @@ func (d *Delta) checkExternalNetwork() {
 			if turn.Group == model.GroupWorkerKubelets && d.Upgrade == nil {
 				r.Timeout = workerReadyTimeout
 			}
-		} else if !h.Has(inventory.RoleMaster) || model.ControlPlaneRuns(d.Observed, h.Name) { // a new control-plane node must not wait for the canary, because the canary may wait for that node's API server
+		} else if !h.Has(inventory.RoleMaster) || model.ControlPlaneRuns(d.Observed, h.Name) {
+			// New control-plane nodes are excluded here. They must not wait for the canary, because
+			// the canary may wait for their API servers.
 			unchecked = append(unchecked, turn)
 		}
 		step.Rollout = &r
 	}
 	var hosts []string
 	for _, turn := range unchecked {
-		turn.Inconclusive = anyChecked // if no node has a Ready check, there is no canary to wait for, so update the nodes in the usual batches
+		// The node waits for the canary only if some node has a Ready check. Otherwise no node can
+		// be the canary, and the nodes are updated in the usual batches.
+		turn.Inconclusive = anyChecked
 		hosts = append(hosts, items[turn.Step].Step.Host)
 	}
 	if len(hosts) > 0 {

@@ -33,9 +33,10 @@ type settingChange struct {
 	setting         string // the setting's name, as in inventory.ChangeRule
 	host            string // the host on which the setting differs, or Cluster for a cluster-wide setting
 	current, wanted string // the values in the cluster and in the inventory; "" if the setting is not set
-	// prepared is true if the change is allowed although the setting is immutable. It is allowed if
-	// the user has followed the documented procedure for the setting, or if the plan only undoes a
-	// manual edit on the host. The change is then reported as a disruption instead of a problem.
+	// The prepared field is true if the change is allowed although the setting is immutable. It is
+	// allowed if the user has followed the documented procedure for the setting, or if the plan
+	// only undoes a manual edit on the host. The change is then reported as a disruption instead of
+	// a problem.
 	prepared bool
 	// The optional field text replaces the default message: the description of a disruption, or the
 	// reason why the change is refused.
@@ -99,7 +100,7 @@ func (s settingChange) refusal(rule inventory.ChangeRule) Problem {
 	return Problem{Host: s.host, Summary: fmt.Sprintf("%s can't change: the %s has %s, the inventory has %s; %s", s.setting, owner, settingValue(s.current), settingValue(s.wanted), reason), Hint: rule.Remedy}
 }
 
-// causes reports whether a problem is only a consequence of the refused change.
+// The method causes reports whether a problem is only a consequence of the refused change.
 func (s settingChange) causes(p Problem) bool {
 	switch s.setting {
 	case "cluster.name":
@@ -110,7 +111,9 @@ func (s settingChange) causes(p Problem) bool {
 		return strings.HasPrefix(p.Summary, string(resource.Node{}.ID()))
 	case "host.pod_subnet", "host.pod_subnet_v6":
 		return strings.HasPrefix(p.Summary, string(resource.Node{Name: s.host}.ID())+":")
-	case "etcd.data_dir": // the checks of etcd have looked for its data in the wrong directory
+	case "etcd.data_dir":
+		// The etcd checks looked for the data in the new directory, so their problems are
+		// misleading.
 		return (p.Host == s.host || p.Host == Cluster) && strings.Contains(p.Summary, "etcd")
 	}
 	return false
@@ -200,7 +203,7 @@ func (c settingsCheck) inService(facts fact.Set, unit string) bool {
 	return known && (c.inUse || !record.Unproven)
 }
 
-// found returns the content of a file on a host. ok is false if the file is missing, was
+// The method found returns the content of a file on a host. ok is false if the file is missing, was
 // not observed, or was not fetched because it already has the planned content.
 func (c settingsCheck) found(host, path string) (content string, ok bool) {
 	facts, _ := c.Observed.Learnt(host)
@@ -208,8 +211,8 @@ func (c settingsCheck) found(host, path string) (content string, ok bool) {
 	return string(file.Content), err == nil && file.HasContent
 }
 
-// planned returns the content that the plan gives to a file or static pod manifest on a host. It
-// returns "" if the plan has no such file.
+// The method planned returns the content that the plan gives to a file or static pod manifest on a
+// host. It returns "" if the plan has no such file.
 func (c settingsCheck) planned(host, path string) string {
 	for _, s := range c.Plan.index().ByHost[host] {
 		switch r := s.Resource.(type) {

@@ -155,11 +155,14 @@ func (c settingsCheck) podFamilyChanges(index int, f podFamily) []settingChange 
 			return ofRange("")
 		case assigned && !component.Within(subnet, f.wanted):
 			return ofRange(cmp.Or(c.podRange(subnet), current+" on node "+h.Name))
-		case c.Plan.index().Covers(h.Name) && c.Plan.restores == nil: // a restore replaces the Node objects
+		case c.Plan.index().Covers(h.Name) && c.Plan.restores == nil:
+			// Report the change unless this is a restore, which replaces the Node objects.
 			changes = append(changes, settingChange{setting: f.subnetSetting, host: h.Name, current: current, wanted: f.subnet(row), prepared: !assigned})
 		}
 	}
-	if _, err := c.api.ServiceCIDRs(); !known && c.inUse && err != nil { // no subnets are known, because the pod network is external and the API does not answer; compare the ranges instead
+	if _, err := c.api.ServiceCIDRs(); !known && c.inUse && err != nil {
+		// No node's subnet is known, because the pod network is external and the API does not
+		// answer. Compare the cluster's pod range instead.
 		if ranges := c.podRanges(); index < len(ranges) && !ranges[index].Overlaps(f.wanted) {
 			return ofRange(ranges[index].String())
 		}
@@ -256,7 +259,7 @@ func (c settingsCheck) etcdDataDirs() []settingChange {
 	}
 	_, silent := c.api.EtcdMembers()
 	var changes []settingChange
-	moving := false // a member has its data in the new directory
+	moving := false // true if any member has its data in the new directory
 	for _, h := range c.inventory.With(inventory.RoleEtcd) {
 		facts, ok := c.Observed.Learnt(h.Name)
 		if !ok {

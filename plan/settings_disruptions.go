@@ -111,7 +111,7 @@ func (c settingsCheck) apiServerDisruptions(host string) []settingChange {
 	return changes
 }
 
-// missingFrom returns the values that a list lacks.
+// missingFrom returns the elements of values that are not in list.
 func missingFrom(list, values []string) []string {
 	return slices.DeleteFunc(slices.Clone(values), func(value string) bool { return slices.Contains(list, value) })
 }

@@ -72,7 +72,9 @@ func (d *Delta) postpone() {
 		_, isGate := item.Step.Resource.(resource.Gate)
 		switch reason, waits := reasons[id]; {
 		case waits && isGate, isGate && d.Unreachable[subjectHost(item.Step.Resource)] != nil:
-		case waits && item.Change.Action == resource.NoOp: // an earlier apply wrote this file, but it has not passed a health check, so drop the step instead of recording the file
+		case waits && item.Change.Action == resource.NoOp:
+			// An earlier apply wrote this file, but its service has not passed a health check
+			// since. Drop the step, so that the file is not recorded as applied.
 		case waits:
 			d.Later = append(d.Later, Postponed{item, reason.text})
 		default:
@@ -178,7 +180,9 @@ func (d *Delta) directlyPostponed(missing []string) map[StepID]postponement {
 			reasons[id] = postponement{fmt.Sprintf(format, args...), strings.Join([]string{strings.Trim(step.Host, "()"), string(step.Resource.ID().Kind()), step.Resource.ID().Name()}, " ")}
 		}
 	}
-	stays := map[StepID]bool{} // systemd drop-ins; their deletion is not postponed, because they must be gone when their unit restarts
+	// The map "stays" holds the deletions of systemd drop-ins. They are never postponed, because a
+	// drop-in must be gone before its unit restarts.
+	stays := map[StepID]bool{}
 	for _, ids := range model.DropIns(d.Items) {
 		for _, id := range ids {
 			stays[id] = true
@@ -213,7 +217,9 @@ func (d *Delta) directlyPostponed(missing []string) map[StepID]postponement {
 				hold(item.Step, "the API server of %s needs the same encryption keys as the others", master)
 			}
 		case resource.EtcdRemoval:
-			if model.RemovesLate(d.members, r) { // the deletion of this member's etcd service is postponed, so the member must stay in etcd too
+			if model.RemovesLate(d.members, r) {
+				// The deletion of this member's etcd service is postponed, so also postpone its
+				// removal from the member list.
 				hold(item.Step, "%s may still use it", names)
 			}
 		case resource.AuthorityFile:
@@ -285,8 +291,9 @@ func (d *Delta) unreachableControlPlaneNode() string {
 	return ""
 }
 
-// unupgradedAPIServer returns an unreachable control-plane node if the item upgrades a kubelet or
-// kube-proxy, which must not be newer than any API server. Otherwise it returns "".
+// unupgradedAPIServer returns the name of an unreachable control-plane node that blocks the item,
+// or "". Only upgrades of a kubelet or kube-proxy are blocked, because these components must not be
+// newer than any API server.
 func (d *Delta) unupgradedAPIServer(item Item) string {
 	artifact, ok := item.Step.Resource.(resource.Artifact)
 	if !ok || item.Change.Action == resource.Create || artifact.Name != layout.ReleaseKubelet && artifact.Name != layout.ReleaseKubeProxy {

@@ -55,8 +55,8 @@ func (u *Upgrade) Title() string {
 	return word + " of " + strings.Join(all, ", ")
 }
 
-// upgraded describes the version change of one piece of software, given the versions that the hosts
-// have. ok is false if all hosts already have the wanted version.
+// The function upgraded describes the version change of one piece of software, given the versions
+// that the hosts have. ok is false if all hosts already have the wanted version.
 func upgraded(name string, found []model.HostVersion, wanted string) (u Upgraded, ok bool) {
 	u = Upgraded{Name: name, To: wanted}
 	for _, version := range model.DistinctVersions(found) {
@@ -155,8 +155,8 @@ func (p *Plan) LaterQueries(o Observed) []fact.Query {
 	return queries
 }
 
-// deprecated warns about APIs that clients still request and that the new version has removed
-// (https://kubernetes.io/docs/reference/using-api/deprecation-policy/).
+// The method deprecated warns about APIs that clients still request and that the new version has
+// removed (https://kubernetes.io/docs/reference/using-api/deprecation-policy/).
 func (p *Plan) deprecated(o Observed) []string {
 	minor := inventory.MinorOf(p.Inventory.Cluster.Version)
 	asked := map[string][]string{} // for each warning, the hosts whose API server reported it
@@ -183,8 +183,8 @@ func (p *Plan) deprecated(o Observed) []string {
 	return risks
 }
 
-// check returns the problems that block an upgrade. These are version changes that are not allowed,
-// and conditions that must be fixed first, such as too little disk space.
+// The method check returns the problems that block an upgrade. These are version changes that are
+// not allowed, and conditions that must be fixed first, such as too little disk space.
 func (u *Upgrade) check(p *Plan, o Observed) []Problem {
 	if u == nil {
 		return nil

@@ -30,8 +30,8 @@ func (d *Delta) WaitsWithRules() (waits map[StepID][]StepID, rules map[StepID]ma
 	return w.names(), rules
 }
 
-// rules maps each direct dependency of step i to the first ordering rule that added it. A rule also
-// counts if it made step i wait for an unchanged step that has this dependency.
+// The method rules maps each direct dependency of step i to the first ordering rule that added it.
+// A rule also counts if it made step i wait for an unchanged step that has this dependency.
 func (w *waits) rules(i int, added []order.Edges) map[StepID]*Rule {
 	found := map[StepID]*Rule{}
 	for _, edges := range added {
@@ -55,8 +55,8 @@ func (w *waits) rules(i int, added []order.Edges) map[StepID]*Rule {
 	return found
 }
 
-// names returns the result of Waits. It converts the indices in w.cut to step IDs, and leaves out
-// unchanged steps.
+// The method names returns the result of Waits. It converts the indices in w.cut to step IDs, and
+// leaves out unchanged steps.
 func (w *waits) names() map[StepID][]StepID {
 	waits := map[StepID][]StepID{}
 	for i, before := range w.cut {
@@ -72,13 +72,13 @@ func (w *waits) names() map[StepID][]StepID {
 	return waits
 }
 
-// waits is the working state of Waits. Steps are identified by their index in Delta.Items.
+// The type waits is the working state of Waits. Steps are identified by their index in Delta.Items.
 type waits struct {
 	items  []Item
 	at     map[StepID]int
 	rank   []int   // topological rank, higher than that of all dependencies; 0 means not visited
 	before [][]int // for each step, the changes and health checks that it waits for, also through unchanged steps; sorted
-	cut    [][]int // the same lists as in the field before, without redundant edges
+	cut    [][]int // the same lists as in the field "before", without redundant edges
 	ranked []int   // all steps, sorted by rank
 	seen   []int   // for each step, the ID of the last search that visited it
 }
@@ -102,8 +102,8 @@ func newWaits(d *Delta) *waits {
 
 func (w *waits) counts(i int) bool { return w.items[i].Change.Action != resource.NoOp }
 
-// visit gives step i a higher rank than all its dependencies. It also sets w.before[i] to the
-// changes and health checks that the step waits for.
+// The method visit gives step i a higher rank than all its dependencies. It also sets w.before[i]
+// to the changes and health checks that the step waits for.
 func (w *waits) visit(i int) {
 	if w.rank[i] != 0 {
 		return
@@ -134,7 +134,7 @@ func (w *waits) visit(i int) {
 // is reached, the remaining edges are kept, even if they are redundant.
 const longWalk = 4096
 
-// reduced returns the transitive reduction of a step's dependencies.
+// The method reduced returns the transitive reduction of a step's dependencies.
 func (w *waits) reduced(i int) []int {
 	all := slices.Clone(w.before[i])
 	slices.SortFunc(all, func(a, b int) int { return w.rank[b] - w.rank[a] }) // highest rank first, so that each step comes before the steps that it depends on
@@ -165,9 +165,9 @@ func (w *waits) reduced(i int) []int {
 	return kept
 }
 
-// near reports whether the search for a path between the steps from and to may pass through the
-// given step. That step must be on the same host as one of the two, or belong to the cluster or the
-// local machine.
+// The method near reports whether the search for a path between the steps "from" and "to" may pass
+// through the given step. That step must be on the same host as one of the two, or belong to the
+// cluster or the local machine.
 func (w *waits) near(step, from, to int) bool {
 	place := w.items[step].Step.Host
 	return place == w.items[from].Step.Host || place == w.items[to].Step.Host || place == Cluster || place == Operator

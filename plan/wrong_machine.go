@@ -34,7 +34,9 @@ func (d *Delta) refuseWrongMachines() {
 		}
 	}
 	for _, l := range d.Leaving {
-		if o, ok := d.Observed.Leaving[l.Name]; ok && l.Block != nil { // other removed hosts are identified by their recorded SSH host key
+		if o, ok := d.Observed.Leaving[l.Name]; ok && l.Block != nil {
+			// Check only the removed hosts that still have a host block. The others are identified
+			// by their recorded SSH host key.
 			check(l.Name, l.Block.Address.String(), o)
 		}
 	}

@@ -75,8 +75,8 @@ var appliers = byKind(
 	apply(applyNothing[resource.Host]),
 )
 
-// removers has the appliers that delete a resource after it is removed from the inventory. See
-// resource.Descriptor.Removable.
+// The removers table has the appliers that delete a resource after it is removed from the
+// inventory. See resource.Descriptor.Removable.
 var removers = map[resource.Kind]applier{
 	resource.KindFile:               removeOnHost(hostapply.RemoveFiles),
 	resource.KindAuthorityFile:      removeOnHost(hostapply.RemoveFiles),
@@ -112,8 +112,8 @@ type kindApplier struct {
 	apply applier
 }
 
-// apply wraps a function that applies resources of type R, so that the function can be listed in
-// the appliers table.
+// The function apply wraps a function that applies resources of type R, so that the function can be
+// listed in the appliers table.
 func apply[R resource.Resource](do func(context.Context, *task, R) (fact.Record, error)) kindApplier {
 	var kind R // a zero R is enough to get the resource kind from ID
 	return kindApplier{kind.ID().Kind(), func(ctx context.Context, t *task) (fact.Record, error) {
@@ -125,8 +125,8 @@ func apply[R resource.Resource](do func(context.Context, *task, R) (fact.Record,
 	}}
 }
 
-// remove turns a function that deletes an orphan (a resource that was removed from the inventory)
-// into an applier. The applier returns an empty record.
+// The function remove turns a function that deletes an orphan (a resource that was removed from the
+// inventory) into an applier. The applier returns an empty record.
 func remove(do func(context.Context, *task, resource.Orphan) error) applier {
 	return func(ctx context.Context, t *task) (fact.Record, error) {
 		o, err := resourceAs[resource.Orphan](t)

@@ -18,8 +18,8 @@ const (
 	readTimeout = 3 * time.Minute
 	// readInterval is the time between two checks for that reload.
 	readInterval = 2 * time.Second
-	// rewrites is the maximum number of times that objects are rewritten. The step fails if some
-	// objects in etcd still don't have the desired encryption after the last rewrite.
+	// The constant rewrites is the maximum number of times that objects are rewritten. The step
+	// fails if some objects in etcd still don't have the desired encryption after the last rewrite.
 	rewrites = 3
 )
 

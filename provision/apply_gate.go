@@ -26,7 +26,7 @@ func applyGate(ctx context.Context, t *task, g resource.Gate) (fact.Record, erro
 	return fact.Record{}, t.executor.untilStopped(ctx, func(ctx context.Context) error { return t.executor.checks.gate(ctx, g, t.report) })
 }
 
-// gate implements checker.
+// The method gate waits until a health check passes or times out. It implements checker.
 func (e clusterChecks) gate(ctx context.Context, g resource.Gate, report func(string)) error {
 	limit := gateTimeout
 	if g.Kind == resource.CheckEndpoint && hasExternalBalancer(e.Fleet.Inventory) {
@@ -66,9 +66,9 @@ func (e clusterChecks) tryGate(ctx context.Context, g resource.Gate) error {
 	return err
 }
 
-// until calls the given function repeatedly until it returns nil or ctx is canceled. It gives up
-// early if retrying can't help, for example when a process is in a crash loop or a host's lock is
-// lost.
+// The method "until" calls the given function repeatedly until it returns nil or ctx is canceled.
+// It gives up early if retrying can't help, for example when a process is in a crash loop or a
+// host's lock is lost.
 func (e clusterChecks) until(ctx context.Context, report func(string), try func(context.Context) error) error {
 	var last error
 	for {

@@ -40,8 +40,8 @@ func applyObject(ctx context.Context, t *task, o resource.Object) (fact.Record, 
 	return t.item.Change.Record, stale(client.ApplyObject(ctx, o, t.seen()))
 }
 
-// seen returns the state that the step's Kubernetes object had at plan time. It returns nil if the
-// plan could not compare the object and deferred the comparison until apply.
+// The method seen returns the state that the step's Kubernetes object had at plan time. It returns
+// nil if the plan could not compare the object and deferred the comparison until apply.
 func (t *task) seen() *fact.Object {
 	found, ok := t.executor.delta.ObservedObject(t.item.Step.ID())
 	if !ok || t.item.Change.Action == resource.Deferred {
@@ -50,8 +50,9 @@ func (t *task) seen() *fact.Object {
 	return &found
 }
 
-// stale converts the error for a cluster that has changed since the plan (cluster.ErrMoved) into an
-// error that also matches fleet.ErrStale. It returns other errors unchanged.
+// The function stale converts the error for a cluster that has changed since the plan
+// (cluster.ErrMoved) into an error that also matches fleet.ErrStale. It returns other errors
+// unchanged.
 func stale(err error) error {
 	if errors.Is(err, cluster.ErrMoved) {
 		return staleError{err}

@@ -19,7 +19,7 @@ func applyRelease(ctx context.Context, t *task, r resource.Release) (fact.Record
 		return fact.Record{}, err
 	}
 	var crds []resource.ID
-	var shared []resource.Object // both a manifest and the chart may define the same CRD or namespace
+	var shared []resource.Object // CRDs and namespaces from manifests; the chart may define them too
 	for _, item := range e.delta.Items {
 		o, _ := item.Step.Resource.(resource.Object)
 		if o.Kind == "CustomResourceDefinition" && slices.Contains(t.item.Step.After, item.Step.ID()) && item.Change.Action != resource.NoOp {
@@ -74,7 +74,9 @@ func (t *task) observeRelease(ctx context.Context, client *cluster.Client, r res
 			return nil, errors.New(o.Kind + " " + o.Name + " belongs to the Helm release " + other)
 		}
 	}
-	var crds []resource.ID // missing CRDs to create here; the plan has no steps for them if it could not render the chart, for example during a restore
+	// Create the missing CRDs here. The plan has no steps for them if it could not render the
+	// chart, for example during a restore.
+	var crds []resource.ID
 	for _, o := range release.CRDs {
 		if crd := resource.ObjectOf(o); !o.Found.Exists {
 			crd.Manifest, crd.IfOwned, crds = o.Manifest, true, append(crds, crd.ID())

@@ -28,7 +28,9 @@ func applyRotatedCertificate(ctx context.Context, t *task, c resource.RotatedCer
 	link, file := c.Wanted.Path, firstPair(c.Wanted.Path)
 	write := fleet.FileWrite{Label: t.label(), Path: file, Own: resource.Ownership{Owner: "root", Group: "root", Mode: 0o600}, AnyBefore: true, Then: symlinkScript(link, file)}
 	change, restart := t.item.Change, ""
-	if len(change.Reasons) > 0 { // without Reasons no restart is needed: the kubelet has never run, or its rolling update restarts it
+	if len(change.Reasons) > 0 {
+		// Restart the kubelet only if the change lists a reason. A change without a reason means
+		// that the kubelet has never run, or that its rolling update restarts it.
 		restart = fmt.Sprintf("if systemctl is-active --quiet -- %[1]s; then systemctl restart -- %[1]s; fi\n", shell.Quote(c.Unit))
 	}
 	if change.Action == resource.Create && change.Evidence != "" {

@@ -41,7 +41,7 @@ type Change struct {
 	Host          string           // the host whose file changes; "" for StageRewrite
 	Before, After resource.Keyring // the keys in the host's file; Before is nil if there is no file yet
 	Resource      string           // for StageRewrite: the resource whose objects are rewritten
-	// ForStored is set if the change adds a key that only stored objects need.
+	// ForStored is set if the change adds a key only to decrypt objects that are already in etcd.
 	ForStored bool
 }
 
@@ -95,8 +95,8 @@ type keyPlanner struct {
 	changes []Change
 }
 
-// needed reports whether the keys must change. That is the case if an existing API server's keys
-// differ from the desired keys, or if stored objects need additional keys.
+// The method needed reports whether the keys must change. That is the case if an existing API
+// server's keys differ from the desired keys, or if stored objects need additional keys.
 func (p *keyPlanner) needed() bool {
 	p.names = append(p.wanted.Resources(), p.extra.Resources()...)
 	needed := len(p.extra) > 0
@@ -117,7 +117,7 @@ func (p *keyPlanner) needed() bool {
 	return true
 }
 
-// known returns the keys that the existing API servers have.
+// The method known returns the keys that the existing API servers have.
 func (p *keyPlanner) known() resource.Keyring {
 	if !slices.ContainsFunc(p.holders, func(h Holder) bool { return h.Living }) {
 		return p.wanted // a new cluster starts with the desired keys, so it never writes unencrypted data
@@ -130,9 +130,9 @@ func (p *keyPlanner) known() resource.Keyring {
 	return resource.Keyring{}
 }
 
-// stage adds the changes of one stage. The keys function computes the keys that an API server needs
-// for a resource in this stage. A server gets a change if its current keys differ from those, or if
-// it may not have loaded its file yet.
+// The method stage adds the changes of one stage. The keys function computes the keys that an API
+// server needs for a resource in this stage. A server gets a change if its current keys differ from
+// those, or if it may not have loaded its file yet.
 func (p *keyPlanner) stage(stage keyStage, keys func(name string, had []resource.StorageKey) []resource.StorageKey) {
 	for i := range p.holders {
 		h := &p.holders[i]
@@ -163,10 +163,10 @@ func (p *keyPlanner) stage(stage keyStage, keys func(name string, had []resource
 	}
 }
 
-// readable returns an API server's keys for the read stage. It keeps the server's current keys, and
-// adds the desired key and the key with which each API server currently writes. If some stored
-// objects may not use the desired key, it adds all keys of all API servers, because those objects
-// could use any of them.
+// The method readable returns an API server's keys for the read stage. It keeps the server's
+// current keys, and adds the desired key and the key with which each API server currently writes.
+// If some stored objects may not use the desired key, it adds all keys of all API servers, because
+// those objects could use any of them.
 func (p *keyPlanner) readable(name string, had []resource.StorageKey) []resource.StorageKey {
 	need := []resource.StorageKey{p.key(name)}
 	for _, h := range p.holders {
@@ -186,8 +186,8 @@ func (p *keyPlanner) readable(name string, had []resource.StorageKey) []resource
 	return ring
 }
 
-// written returns an API server's keys for the write stage. The desired key comes first, because an
-// API server writes with the first key.
+// The method written returns an API server's keys for the write stage. The desired key comes first,
+// because an API server writes with the first key.
 func (p *keyPlanner) written(name string, had []resource.StorageKey) []resource.StorageKey {
 	key := p.key(name)
 	ring := []resource.StorageKey{key}
@@ -199,8 +199,8 @@ func (p *keyPlanner) written(name string, had []resource.StorageKey) []resource.
 	return ring
 }
 
-// rewrite adds a StageRewrite change for each resource whose stored objects may be encrypted with a
-// key other than the desired one.
+// The method rewrite adds a StageRewrite change for each resource whose stored objects may be
+// encrypted with a key other than the desired one.
 func (p *keyPlanner) rewrite() {
 	for _, name := range p.names {
 		key := p.key(name)
@@ -215,7 +215,7 @@ func (p *keyPlanner) rewrite() {
 // key returns the desired write key of a resource.
 func (p *keyPlanner) key(name string) resource.StorageKey { return p.wanted.Of(name)[0] }
 
-// settled reports whether all objects of a resource are stored with the desired key.
+// The method settled reports whether all objects of a resource are stored with the desired key.
 func (p *keyPlanner) settled(name string) bool {
 	found, known := p.stored(name)
 	return known && found.All(p.key(name).Prefix())

@@ -20,16 +20,18 @@ type Host struct {
 	LeftOut bool // -limit excludes the host
 	Data    bool // the host has an etcd data directory with a member's data
 	Whose   fact.EtcdData
-	Told    bool // the data was read, so Whose is set; Whose may still identify no member
-	Runs    bool // the host's etcd.service is running or starting
+	// Told is true if the data was read. The field Whose then holds the data's member ID and
+	// cluster ID, if they could be determined.
+	Told bool
+	Runs bool // the host's etcd.service is running or starting
 	// Elsewhere is the data directory in the host's current etcd configuration. It is set only if
 	// the inventory specifies another directory.
 	Elsewhere string
 	Directory string // the data directory that the inventory specifies
 }
 
-// holds reports whether a host has the data of the etcd member m. If the host has data that could
-// not be read, that data is assumed to belong to m.
+// The method holds reports whether a host has the data of the etcd member m. If the host has data
+// that could not be read, that data is assumed to belong to m.
 func (s Host) holds(m fact.EtcdMember) bool {
 	return s.Data && (!s.Told || s.Whose.MemberID == m.ID)
 }
@@ -149,8 +151,8 @@ func (c *memberPlanner) problem(host, summary, hint string) {
 	c.problems = append(c.problems, Problem{host, summary, hint})
 }
 
-// sort decides what must happen to each etcd member and each host, and fills in the planner's
-// lists, such as dead and joining.
+// The method sort decides what must happen to each etcd member and each host, and fills in the
+// planner's lists, such as dead and joining.
 func (c *memberPlanner) sort() {
 	c.reasons = map[int]string{}
 	c.live = make([]bool, len(c.found.Members))
@@ -193,7 +195,7 @@ func (c *memberPlanner) leftOut(s Host, what string) {
 		"add the host to -limit, or give the role `etcd` to exactly the hosts in etcd's member list: "+nameMembers(c.found.Members))
 }
 
-// unknown reports a member that matches no known host.
+// The method unknown reports a member that matches no known host.
 func (c *memberPlanner) unknown(m fact.EtcdMember) {
 	name := entryOf(m).String()
 	if m.Learner {
@@ -205,8 +207,8 @@ func (c *memberPlanner) unknown(m fact.EtcdMember) {
 		fmt.Sprintf("add its host to the inventory: with the role `etcd` it stays, and without the role kinstall removes it safely. Or check that the other members are healthy, and remove it on one of them; etcd loses its vote, and it can't rejoin with its data:\n%s member remove %x", c.etcdctl, m.ID))
 }
 
-// stays handles a member in etcd's list whose host keeps the etcd role. It decides whether the
-// member is intact, must finish joining, or must be replaced because its data is lost.
+// The method stays handles a member in etcd's list whose host keeps the etcd role. It decides
+// whether the member is intact, must finish joining, or must be replaced because its data is lost.
 func (c *memberPlanner) stays(i int, m fact.EtcdMember, s Host) {
 	served := len(m.ClientURLs) > 0
 	moved := !slices.Contains(m.PeerURLs, s.PeerURL)
@@ -234,8 +236,8 @@ func (c *memberPlanner) stays(i int, m fact.EtcdMember, s Host) {
 	}
 }
 
-// others returns a text, for messages, that describes data on a host that belongs to no member in
-// etcd's list.
+// The method others describes the host's etcd data, for messages. Call it if that data belongs to
+// no member in etcd's member list.
 func (s Host) others() string {
 	if !s.Whose.Known() {
 		return "data without a write-ahead log that identifies its member"
@@ -243,8 +245,8 @@ func (s Host) others() string {
 	return fmt.Sprintf("the data of member %x, which is not in etcd's member list", s.Whose.MemberID)
 }
 
-// changes reports whether etcd's member list must change. It returns false if the list is correct
-// and members have only not finished starting, as during the first start of a cluster.
+// The method changes reports whether etcd's member list must change. It returns false if the list
+// is correct but some members are still starting, as in a new cluster.
 func (c *memberPlanner) changes() bool {
 	if len(c.dead)+len(c.departed)+len(c.leaving)+len(c.joining) > 0 {
 		return true
@@ -252,8 +254,8 @@ func (c *memberPlanner) changes() bool {
 	return slices.ContainsFunc(c.begun, func(i int) bool { return c.found.Members[i].Learner || c.found.Members[i].Name == "" })
 }
 
-// order builds the list of changes, in the order that Plan describes. It reports a problem if too
-// few members are healthy to keep a quorum.
+// The method order builds the list of changes, in the order that Plan describes. It reports a
+// problem if too few members are healthy to keep a quorum.
 func (c *memberPlanner) order() {
 	voters, live := 0, 0
 	var away []string
@@ -337,7 +339,7 @@ func (c *memberPlanner) order() {
 	}
 }
 
-// leads returns 1 for the leader and 0 for other members.
+// The method leads returns 1 for the leader and 0 for other members.
 func (c *memberPlanner) leads(i int) int {
 	if c.found.Members[i].ID == c.found.Leader {
 		return 1
@@ -355,8 +357,8 @@ func (c *memberPlanner) step(s Change) {
 	c.steps = append(c.steps, s)
 }
 
-// clear adds a ClearData change for a joining host, if the host has old data or a running etcd. The
-// change stops etcd and moves the old data aside.
+// The method clear adds a ClearData change for a joining host, if the host has old data or a
+// running etcd. The change stops etcd and moves the old data aside.
 func (c *memberPlanner) clear(s Host) {
 	text := "etcd is running without data"
 	if s.Data {
@@ -367,8 +369,8 @@ func (c *memberPlanner) clear(s Host) {
 	}
 }
 
-// join adds the changes that a host still needs to become a voting member: add as a learner, start,
-// and promote. If entry.ID is 0, the host is not yet in etcd's member list.
+// The method join adds the changes that a host still needs to become a voting member: add as a
+// learner, start, and promote. If entry.ID is 0, the host is not yet in etcd's member list.
 func (c *memberPlanner) join(s Host, entry resource.EtcdEntry) {
 	listed := c.position(entry.ID)
 	fresh := entry.ID == 0

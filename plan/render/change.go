@@ -8,7 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// sign describes how a printed plan shows an action, such as create or delete.
+// The type sign describes how a printed plan shows an action, such as create or delete.
 type sign struct {
 	mark    string // the one-character symbol, such as "+"
 	style   style  // style of the line
@@ -45,7 +45,7 @@ const bodyIndent = 6
 // notShown replaces a sensitive value.
 const notShown = "(sensitive, not shown)"
 
-// head returns the unstyled first line of a change: " ~ file /etc/hosts".
+// The function head returns the unstyled first line of a change: " ~ file /etc/hosts".
 func head(change Change) string {
 	mark := ""
 	if change.RevertsItself {
@@ -152,9 +152,9 @@ func (t *text) width() int {
 	return t.options.Width
 }
 
-// head prints the first line of a change, followed by its notes, such as the reasons for the
-// change. The notes start at t.column if they fit there. Longer notes are aligned with the right
-// margin. Notes that don't fit on the line at all are printed on the following lines.
+// The method head prints the first line of a change, followed by its notes, such as the reasons for
+// the change. The notes start at t.column if they fit there. Longer notes are aligned with the
+// right margin. Notes that don't fit on the line at all are printed on the following lines.
 func (t *text) head(head string, sign sign, notes []span) {
 	first := []span{{sign.style, head}}
 	if len(notes) == 0 {
@@ -194,8 +194,8 @@ func (t *text) head(head string, sign sign, notes []span) {
 	}
 }
 
-// reasons formats the reasons of a change. Drift gets the prefix "drift:", so that users can search
-// for it and distinguish it from inventory changes.
+// The method reasons formats the reasons of a change. Drift gets the prefix "drift:", so that users
+// can search for it and distinguish it from inventory changes.
 func (t *text) reasons(change Change) []span {
 	var notes []span
 	for _, r := range change.Reasons {

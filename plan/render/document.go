@@ -207,7 +207,7 @@ func clusterOf(inv *inventory.Inventory) Cluster {
 	return c
 }
 
-// written formats an address or prefix, or returns "" if it is not set.
+// The function written formats an address or prefix, or returns "" if it is not set.
 func written(a interface {
 	IsValid() bool
 	String() string
@@ -309,13 +309,13 @@ func hostOf(d *plan.Delta, name string) Host {
 	return host
 }
 
-// blocked reports whether an unreachable host prevents the apply.
+// The method blocked reports whether an unreachable host prevents the apply.
 func (doc *Document) blocked() bool {
 	return slices.ContainsFunc(doc.Hosts, func(h Host) bool { return h.Error != "" && !h.Skipped })
 }
 
-// redacted returns a copy of a change without its sensitive values. This is a safeguard: a
-// resource's Diff method should already have left them out.
+// The function redacted returns a copy of a change without its sensitive values. This is a
+// safeguard: a resource's Diff method should already have left them out.
 func redacted(c resource.Change) resource.Change {
 	c.Evidence, c.Removes, c.Record = "", nil, fact.Record{} // only apply needs these
 	if c.Sensitive {

@@ -136,7 +136,7 @@ func (doc *Document) waitsOf(c Change) []string {
 	return lines
 }
 
-// list prints a heading and its lines.
+// The method list prints a heading and its lines.
 func (t *text) list(title string, lines []string) {
 	t.line(span{bold, "# " + title})
 	if len(lines) == 0 {
@@ -148,7 +148,7 @@ func (t *text) list(title string, lines []string) {
 	t.line()
 }
 
-// origins lists the inventory blocks that a step comes from, and the steps that need it.
+// The method origins lists the inventory blocks that a step comes from, and the steps that need it.
 func (e *Explanation) origins() []string {
 	var lines []string
 	for _, b := range e.Blocks {

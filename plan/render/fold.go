@@ -16,13 +16,13 @@ const (
 	// worthFolding is the minimum number of repeated changes that are replaced with one summary
 	// line.
 	worthFolding = 3
-	// more is appended to the line of a new resource if some of its details don't fit.
+	// The constant more is appended to the line of a new resource if some of its details don't fit.
 	more = "; …"
 )
 
-// folds reports whether a change is shortened to one line. New resources are shortened, because
-// they have no old state to compare with. A change with a log or a hint, such as a failing service,
-// is always shown in full.
+// The method folds reports whether a change is shortened to one line. New resources are shortened,
+// because they have no old state to compare with. A change with a log or a hint, such as a failing
+// service, is always shown in full.
 func (t *text) folds(change Change) bool {
 	if t.options.Verbose || change.Action != resource.Create && change.Action != resource.Deferred || len(change.Log) > 0 || change.Hint != "" {
 		return false
@@ -38,8 +38,8 @@ func (t *text) folds(change Change) bool {
 	return change.Text == nil || change.Text.Before == "" || change.Text.Before == change.Text.After
 }
 
-// folded returns the text for the single line of a new resource. The text starts with the reason
-// for the change, followed by as many of the resource's details as fit.
+// The method folded returns the text for the single line of a new resource. The text starts with
+// the reason for the change, followed by as many of the resource's details as fit.
 func (t *text) folded(change Change, notes []span) []span {
 	var parts []string
 	for _, brief := range change.Brief {
@@ -95,7 +95,7 @@ func (t *text) folded(change Change, notes []span) []span {
 	}
 }
 
-// cut truncates a long diff, unless Verbose is set.
+// The method cut truncates a long diff, unless Verbose is set.
 func (t *text) cut(lines []span) []span {
 	if t.options.Verbose || len(lines) <= shownDiff+2 {
 		return lines
@@ -104,10 +104,10 @@ func (t *text) cut(lines []span) []span {
 	return append(lines[:shownDiff:shownDiff], span{dim, fmt.Sprintf("%s(%d more lines; -verbose shows them)", spaces(bodyIndent), rest)})
 }
 
-// repeated shortens a host's section by removing the new resources that were already printed for an
-// earlier host. It compares with the one earlier host that has the most resources in common, and
-// removes nothing if there are fewer than worthFolding. It returns the remaining entries, the
-// number of removed entries, and the name of the earlier host.
+// The method repeated shortens a host's section by removing the new resources that were already
+// printed for an earlier host. It compares with the one earlier host that has the most resources in
+// common, and removes nothing if there are fewer than worthFolding. It returns the remaining
+// entries, the number of removed entries, and the name of the earlier host.
 func (t *text) repeated(s section) (rest []entry, taken int, host string) {
 	if t.options.Verbose || s.host == plan.Operator || s.host == plan.Cluster {
 		return s.entries, 0, ""
@@ -181,7 +181,7 @@ func (t *text) withoutCommonReason(entries []entry) []entry {
 	return entries
 }
 
-// drifted reports whether the change repairs drift. Such a change is always shown.
+// The method drifted reports whether the change repairs drift. Such a change is always shown.
 func (t *text) drifted(change Change) bool {
 	return slices.ContainsFunc(change.Reasons, func(r resource.Reason) bool { return r.Cause == resource.Drift }) && !t.doc.host(change.Host).New
 }

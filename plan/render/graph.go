@@ -84,8 +84,8 @@ func dotText(s string) string {
 	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "&", "&amp;").Replace(Clean(s)) + `"`
 }
 
-// meaningful matches characters that may be special in a Mermaid label: quotes, entities, HTML and
-// Markdown.
+// The pattern meaningful matches characters that may be special in a Mermaid label: quotes,
+// entities, HTML and Markdown.
 var meaningful = regexp.MustCompile(`[^\pL\pN /.,:=_+~±↻◎◷?→()-]`)
 
 // mermaidText quotes s for Mermaid, and replaces special characters with numeric entities.

@@ -100,8 +100,8 @@ func (h *History) undoLines(all bool) []string {
 	return lines
 }
 
-// readable reports whether the history stores a setting's actual value, which can be shown to the
-// user. For other settings, the history stores only a digest or the marker "(set)".
+// The function readable reports whether the history stores a setting's actual value, which can be
+// shown to the user. For other settings, the history stores only a digest or the marker "(set)".
 func readable(fingerprint string) bool {
 	return fingerprint != "" && fingerprint != inventory.Present && !strings.HasPrefix(fingerprint, inventory.DigestPrefix)
 }

@@ -16,8 +16,8 @@ func (doc *Document) FirstInstallation() bool {
 	return len(doc.Hosts) > 0 && !slices.ContainsFunc(doc.Hosts, func(h Host) bool { return !h.New && h.Error == "" })
 }
 
-// existing prints only the changes that modify or delete something that the hosts already have.
-// A change that is identical on several hosts is printed once.
+// The method existing prints only the changes that modify or delete something that the hosts
+// already have. A change that is identical on several hosts is printed once.
 func (t *text) existing(sections []section) {
 	var keys []string
 	entries, hosts, created := map[string]entry{}, map[string][]string{}, false
@@ -34,7 +34,8 @@ func (t *text) existing(sections []section) {
 				continue
 			}
 			if e.Action == resource.Create && e.Text != nil {
-				// Each host's diff has other context lines, so only count the added lines.
+				// The context lines of the diff differ between hosts. Show only the number of added
+				// lines, so that the hosts can be grouped.
 				if added, only := strings.CutPrefix(e.Text.After, e.Text.Before); only {
 					e.Text, e.Brief = nil, []string{"appends " + english.Count(strings.Count(added, "\n"), "line")}
 				}

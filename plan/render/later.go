@@ -27,7 +27,8 @@ func laterOf(d *plan.Delta) []Later {
 // shownLater is the maximum number of postponed changes listed per reason without -verbose.
 const shownLater = 4
 
-// later prints the changes that are postponed because of unreachable hosts, grouped by reason.
+// The method later prints the changes that are postponed because of unreachable hosts, grouped by
+// reason.
 func (t *text) later() {
 	if len(t.doc.Later) == 0 {
 		return
@@ -54,7 +55,7 @@ func (t *text) later() {
 	t.line()
 }
 
-// on returns the phrase that locates a change, such as "on emei".
+// The function on returns the phrase that locates a change, such as "on emei".
 func on(host string) string {
 	switch host {
 	case plan.Cluster:
@@ -65,8 +66,8 @@ func on(host string) string {
 	return "on " + host
 }
 
-// away returns the word that the summary line uses for unreachable hosts: "unreachable" if they
-// block the apply, and otherwise "skipped".
+// The function away returns the word that the summary line uses for unreachable hosts:
+// "unreachable" if they block the apply, and otherwise "skipped".
 func away(doc Document) string {
 	if doc.blocked() {
 		return "unreachable"
@@ -74,7 +75,8 @@ func away(doc Document) string {
 	return "skipped"
 }
 
-// waiting returns the summary's sentence about postponed changes, or "" if there are none.
+// The function waiting returns the summary's sentence about postponed changes, or "" if there are
+// none.
 func waiting(s plan.Summary) string {
 	switch s.Later {
 	case 0:

@@ -66,8 +66,8 @@ func wrap(s string, width int) []string {
 	return strings.Split(wordwrap.WrapString(strings.Join(strings.Fields(s), " "), uint(width)), "\n")
 }
 
-// hanging prints s as a wrapped paragraph. The parameter first is the prefix of the first line, and
-// rest is the prefix of the following lines.
+// The method hanging prints s as a wrapped paragraph. The parameter first is the prefix of the
+// first line, and rest is the prefix of the following lines.
 func (t *text) hanging(style style, first, rest, s string) {
 	for _, part := range wrap(Clean(s), t.options.Width-columns(rest)) {
 		t.line(span{style, first + part})

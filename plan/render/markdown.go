@@ -218,8 +218,9 @@ func (m *markdown) entry(b *bytes.Buffer, e entry, d detail) {
 	fenced(b, "text", lines)
 }
 
-// fenced writes lines as a Markdown code block. The lines must already be escaped with Clean. The
-// block's delimiter has more backticks than any line, so that no line can end the block early.
+// The function fenced writes lines as a Markdown code block. The lines must already be escaped with
+// Clean. The block's delimiter has more backticks than any line, so that no line can end the block
+// early.
 func fenced(b *bytes.Buffer, language string, lines []string) {
 	if len(lines) == 0 {
 		return
@@ -237,7 +238,7 @@ func fenced(b *bytes.Buffer, language string, lines []string) {
 	fmt.Fprintf(b, "  %s\n", fence)
 }
 
-// code formats s as an inline code span.
+// The function code formats s as an inline code span.
 func code(s string) string {
 	s = Clean(s)
 	fence := "`"
@@ -250,16 +251,18 @@ func code(s string) string {
 	return fence + " " + s + " " + fence
 }
 
-// special matches Markdown metacharacters. issue matches text that would become an issue link.
+// The pattern "special" matches Markdown metacharacters. The pattern "issue" matches text that
+// would become an issue link.
 var (
 	special = regexp.MustCompile("[\\\\`*_{}\\[\\]|~]")
 	issue   = regexp.MustCompile(`#([0-9])`)
 )
 
-// inline escapes s for a Markdown line, so that it cannot form a link, a mention or HTML.
+// The function inline escapes s for a Markdown line, so that it cannot form a link, a mention or
+// HTML.
 func inline(s string) string { return special.ReplaceAllString(inert(s), `\$0`) }
 
-// inert escapes s for use inside HTML, where Markdown is not interpreted.
+// The function inert escapes s for use inside HTML, where Markdown is not interpreted.
 func inert(s string) string {
 	s = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "@", "@<!-- -->").Replace(Clean(s))
 	return issue.ReplaceAllString(s, "#<!-- -->$1")

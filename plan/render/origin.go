@@ -7,7 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// remember adds the position of an inventory block to doc.Blocks.
+// The method remember adds the position of an inventory block to doc.Blocks.
 func (doc *Document) remember(d *plan.Delta, block string) {
 	place := d.Plan.Inventory.Places[block]
 	if block == "" || place == "" {

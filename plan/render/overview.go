@@ -111,8 +111,8 @@ func (t *text) risk(r Risk) string {
 	return line
 }
 
-// quorum returns a warning that states how many running etcd members a rolling update changes. It
-// returns "" if the plan changes no running member.
+// The function quorum returns a warning that states how many running etcd members a rolling update
+// changes. It returns "" if the plan changes no running member.
 func quorum(d *plan.Delta) string {
 	touched := map[string]bool{}
 	for _, r := range rolloutsOf(d) {
@@ -129,8 +129,8 @@ func quorum(d *plan.Delta) string {
 	return fmt.Sprintf("quorum: %d of %s changed, one at a time", len(touched), english.Count(members, "etcd member"))
 }
 
-// members returns a warning that names the etcd members that join or leave the cluster. It returns
-// "" if the membership does not change.
+// The function members returns a warning that names the etcd members that join or leave the
+// cluster. It returns "" if the membership does not change.
 func members(d *plan.Delta) string {
 	var joins, leaves []string
 	for _, item := range d.Items {
@@ -164,7 +164,7 @@ func members(d *plan.Delta) string {
 	return "quorum: etcd members change one at a time: " + strings.Join(parts, " and ")
 }
 
-// some joins host names, and truncates a long list unless Verbose is set.
+// The method some joins host names, and truncates a long list unless Verbose is set.
 func (t *text) some(hosts []string) string {
 	names := make([]string, len(hosts))
 	for i, host := range hosts {

@@ -20,7 +20,7 @@ type page struct {
 	Verdict pageVerdict  `json:"verdict"`
 	Notices []pageNotice `json:"notices"`
 	Risks   []pageRisk   `json:"risks"`
-	Phases  []pagePhase  `json:"phases"` // set for an upgrade
+	Phases  []pagePhase  `json:"phases"` // empty unless the plan is an upgrade
 	Places  []pagePlace  `json:"places"`
 	Changes []pageChange `json:"changes"`
 	Diffs   []pageDiff   `json:"diffs"`
@@ -183,8 +183,8 @@ func verdictOf(doc *Document) pageVerdict {
 	return pageVerdict{true, "Ready to apply"}
 }
 
-// place returns the index in m.Places of a host, the local machine or the cluster API. If the ID is
-// not in m.Places yet, place appends it.
+// The method place returns the index in m.Places of a host, the local machine or the cluster API.
+// If the ID is not in m.Places yet, the method appends it.
 func (m *pageMaker) place(id string) int {
 	if i, ok := m.places[id]; ok {
 		return i
@@ -306,8 +306,8 @@ func (m *pageMaker) change(e entry) pageChange {
 	return c
 }
 
-// reasons returns the reasons for a change, each with its cause, such as drift. A change without
-// reasons gets one reason with the cause resource.Missing. A health check gets none.
+// The method reasons returns the reasons for a change, each with its cause, such as drift. A change
+// without reasons gets one reason with the cause resource.Missing. A health check gets none.
 func (m *pageMaker) reasons(e entry) []pageReason {
 	if e.gate != nil {
 		return nil
@@ -344,7 +344,8 @@ func (m *pageMaker) diff(t *resource.Text) int {
 	return m.diffs[*t]
 }
 
-// notices adds problems, undone settings, unreachable hosts, postponed changes and health findings.
+// The method notices adds problems, undone settings, unreachable hosts, postponed changes and
+// health findings.
 func (m *pageMaker) notices() {
 	m.Notices = []pageNotice{}
 	add := func(title string, bad bool, items []pageRemark) {

@@ -119,7 +119,7 @@ func SummaryLine(doc Document) string {
 	return line + "." + waiting(s)
 }
 
-// places describes where the changes are: "on 2 of 4 hosts and in the cluster".
+// The function places describes where the changes are: "on 2 of 4 hosts and in the cluster".
 func places(s plan.Summary) string {
 	var all []string
 	if s.HostsChanged > 0 || s.Cluster+s.Operator == 0 {
@@ -138,7 +138,7 @@ func places(s plan.Summary) string {
 	return strings.Join(all[:last], ", ") + " and " + all[last]
 }
 
-// text holds the state and the output buffer while a plan is formatted as text.
+// The type text holds the state and the output buffer while a plan is formatted as text.
 type text struct {
 	options Options
 	doc     *Document
@@ -159,7 +159,7 @@ type entry struct {
 	gate *Gate // the health check; nil if the entry is a change
 }
 
-// sections groups the changes and health checks by host, in document order.
+// The method sections groups the changes and health checks by host, in document order.
 func (doc *Document) sections() []section {
 	var sections []section
 	add := func(e entry) {
@@ -254,7 +254,7 @@ func (t *text) section(s section) {
 	t.line()
 }
 
-// unreachable prints the unreachable hosts with their errors.
+// The method unreachable prints the unreachable hosts with their errors.
 func (t *text) unreachable() {
 	if t.doc.Summary.Unreachable == 0 {
 		return
@@ -274,7 +274,7 @@ func (t *text) unreachable() {
 	t.later()
 }
 
-// advice returns an error's hint, or "" if it has none.
+// The function advice returns an error's hint, or "" if it has none.
 func advice(err error) string {
 	var adviser interface{ Hint() string }
 	if errors.As(err, &adviser) {

@@ -121,8 +121,8 @@ func (t *text) rollouts() {
 	t.line()
 }
 
-// order describes the update order: "shaolin, then wudang, then emei", or "huashan first, then 3 at
-// a time: …".
+// The method order describes the update order: "shaolin, then wudang, then emei", or "huashan
+// first, then 3 at a time: …".
 func (t *text) order(r Rollout) string {
 	var names []string
 	for _, m := range r.Members {

@@ -81,7 +81,7 @@ func (t *text) finding(f status.Finding) {
 	}
 }
 
-// few joins names and truncates a long list: "emei, wudang, shaolin and 4 more".
+// The function few joins names and truncates a long list: "emei, wudang, shaolin and 4 more".
 func few(names []string) string {
 	const most = 3
 	if len(names) <= most+1 {
@@ -90,7 +90,8 @@ func few(names []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
 }
 
-// hosts prints the table of hosts. In a large cluster, it lists only the hosts that need attention.
+// The method hosts prints the table of hosts. In a large cluster, it lists only the hosts that need
+// attention.
 func (t *text) hosts(doc status.Document) {
 	shown := doc.Hosts
 	if len(shown) > mostHosts {
@@ -140,7 +141,7 @@ func (t *text) hosts(doc status.Document) {
 	}
 }
 
-// parts prints a summary of each cluster component, usually in one line.
+// The method parts prints a summary of each cluster component, usually in one line.
 func (t *text) parts(doc status.Document) {
 	const column = len("load balancer  ")
 	part := func(name, said string) {

@@ -60,9 +60,9 @@ type simulation struct {
 	now     int
 }
 
-// turns creates a task for each member of a rolling update. It also creates the state machines that
-// order these tasks. Rolling updates of the same component, such as the kubelet, share one
-// rollout.Machine. Every other rolling update gets its own.
+// The method turns creates a task for each member of a rolling update. It also creates the state
+// machines that order these tasks. Rolling updates of the same component, such as the kubelet,
+// share one rollout.Machine. Every other rolling update gets its own.
 func (s *simulation) turns(rollouts []Rollout) {
 	groups, members := map[string][]rollout.Group{}, map[string][]rollout.Member{}
 	var programs []string
@@ -165,15 +165,15 @@ func (s *simulation) place(h *task) {
 	s.moments = max(s.moments, s.now+1)
 }
 
-// answers maps each command of a rollout.Machine to the event that reports the command's success.
-// In the simulation, every command succeeds.
+// The answers table maps each command of a rollout.Machine to the event that reports the command's
+// success. In the simulation, every command succeeds.
 var answers = map[rollout.CommandKind]rollout.EventKind{
 	rollout.Ask: rollout.Asked, rollout.Change: rollout.Changed, rollout.See: rollout.Seen, rollout.Record: rollout.Recorded,
 }
 
-// decide sends an event to the state machine m and handles the commands that m returns. If a
-// command continues the update of e.Member, decide returns that command's kind. Every other command
-// starts the update of a member.
+// The method decide sends an event to the state machine m and handles the commands that m returns.
+// If a command continues the update of e.Member, decide returns that command's kind. Every other
+// command starts the update of a member.
 func (s *simulation) decide(m *rollout.Machine, e rollout.Event) (next rollout.CommandKind) {
 	for _, c := range m.Step(e) {
 		if c.Member == e.Member && e.Kind != rollout.Ready {

@@ -18,8 +18,8 @@ import (
 // with the specification. To issue the certificate, an apply generates a new private key, and
 // writes the key before the certificate. The key and the certificate are stored only on the host.
 type Certificate struct {
-	Path         string // of the PEM certificate
-	KeyPath      string // of the PEM private key
+	Path         string // path of the PEM certificate
+	KeyPath      string // path of the PEM private key
 	KeyOwnership Ownership
 	// Authority is the name of the issuing CA. Issuer is the CA's certificate in PEM, or empty if
 	// the CA does not exist yet.
@@ -212,7 +212,7 @@ func ended(content []byte, facts fact.Set) bool {
 	return err == nil && cert.NotAfter.Before(facts.Host.Time)
 }
 
-// judge returns the reasons to reissue cert at the given time.
+// The method judge returns the reasons to reissue cert at the given time.
 //
 // issuedHere is true if cert has the digest that kinstall recorded when it issued the certificate.
 // The function then only compares the issuer's key ID, and skips the signature check. With
@@ -302,8 +302,8 @@ func (c Certificate) issuerName(cert *x509.Certificate) string {
 	return cert.Issuer.CommonName
 }
 
-// fits reports whether a certificate's extended key usages match the specification. A certificate
-// from an external signer may have additional usages.
+// The method fits reports whether a certificate's extended key usages match the specification. A
+// certificate from an external signer may have additional usages.
 func (c Certificate) fits(found []string) bool {
 	if c.Remote {
 		return !slices.ContainsFunc(c.Usages(), func(u string) bool { return !slices.Contains(found, u) })

@@ -14,14 +14,14 @@ import (
 // EtcdKey is one key that must be in etcd. Its value is a JSON object.
 type EtcdKey struct {
 	Key   string // the whole key: "/coreos.com/network/config"
-	Value string // written if the key is missing or differs
+	Value string // the value to write if the key is missing or differs
 	// Fields lists the JSON fields that must be equal in etcd and in k.Value. The program that uses
 	// the key may change the other fields. If the list is empty, all fields must be equal.
 	Fields []string
 }
 
-// satisfied reports whether the value in etcd matches k.Value. It compares parsed JSON, because
-// another writer may order the fields differently.
+// The method satisfied reports whether the value in etcd matches k.Value. It compares parsed JSON,
+// because another writer may order the fields differently.
 func (k EtcdKey) satisfied(found string) bool {
 	var want, have map[string]any
 	if json.Unmarshal([]byte(k.Value), &want) != nil || json.Unmarshal([]byte(found), &have) != nil {

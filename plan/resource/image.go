@@ -9,7 +9,7 @@ import (
 type Image struct {
 	Reference string // image name: "registry.k8s.io/pause:3.10.1"
 	Location  string // HOST/PATH of the archive
-	SHA256    string // of the archive
+	SHA256    string // digest of the archive
 	Docker    bool   // load into Docker instead of containerd
 }
 

@@ -35,7 +35,8 @@ func (m PodMTU) ID() ID { return NewID(KindPodMTU, m.Bridge) }
 // host.
 func (m PodMTU) Queries() []fact.Query { return nil }
 
-// found returns the MTUs of the bridge and its ports, or nil if the bridge does not exist.
+// The method found returns the MTUs of the bridge and its ports, or nil if the bridge does not
+// exist.
 func (m PodMTU) found(facts fact.Set) []int {
 	var mtu []int
 	for name, link := range facts.Host.Links {

@@ -55,14 +55,15 @@ func joinPairs(pairs map[string]string) string {
 // annotationDigest returns a short digest, long enough to detect a changed value.
 func annotationDigest(value string) string { return SHA256([]byte(value))[:16] }
 
-// setting is the value that kinstall last set for a label, taint or annotation. If an older version
-// recorded only the key, the value is unknown and setting.known is false.
+// The type setting is the value that kinstall last set for a label, taint or annotation. If an
+// older version recorded only the key, the value is unknown and setting.known is false.
 type setting struct {
 	value string
 	known bool
 }
 
-// settings is a parsed managed-* annotation. It is indexed by key, or by KEY:EFFECT for taints.
+// The type settings is a parsed managed-* annotation. It is indexed by key, or by KEY:EFFECT for
+// taints.
 type settings map[string]setting
 
 func readSettings(annotation string) settings {
@@ -78,9 +79,9 @@ func readSettings(annotation string) settings {
 	return found
 }
 
-// cause explains why a node's label, taint or annotation differs from the desired value: the
-// inventory changed, the cluster changed, or both. The last argument is false if the node does not
-// have the key at all.
+// The method cause explains why a node's label, taint or annotation differs from the desired value:
+// the inventory changed, the cluster changed, or both. The last argument is false if the node does
+// not have the key at all.
 func (s settings) cause(name, wanted, found string, there bool) (Cause, string) {
 	last, managed := s[name]
 	switch {
@@ -124,8 +125,8 @@ func (n Node) Stale(found fact.Node) (labels, taints []string) {
 	return labels, taints
 }
 
-// differences compares the labels, taints and annotations of an existing node with the desired
-// ones, and records each difference in the given Change.
+// The method differences compares the labels, taints and annotations of an existing node with the
+// desired ones, and records each difference in the given Change.
 func (n Node) differences(change *Change, found fact.Node) {
 	last := readSettings(found.Annotations[ManagedLabelsAnnotation])
 	for _, key := range slices.Sorted(maps.Keys(n.Labels)) {

@@ -17,7 +17,7 @@ type Object struct {
 	Namespace  string
 	Name       string
 	Manifest   []byte // JSON
-	YAML       string // without secrets, for plans
+	YAML       string // the manifest without secrets, for display in a plan
 	// Conditional is true if earlier steps may change whether the API server accepts the object. A
 	// rejection at plan time is then not an error.
 	Conditional bool
@@ -85,7 +85,9 @@ func (o Object) Compare(found *fact.Object) (Change, error) {
 	case found.Failed != "":
 		change.Text.Before = found.Live
 		change.because(Unknown, "could not be checked: "+found.Failed)
-	case found.Refused != "" && (found.Exists || o.Addon): // ignore a rejection of a new built-in object: earlier steps install API servers that accept it
+	case found.Refused != "" && (found.Exists || o.Addon):
+		// This case excludes built-in objects that don't exist yet. Their rejection is ignored,
+		// because earlier steps install API servers that accept them.
 		refusal := found.Refused
 		if o.Place != "" {
 			refusal += " (" + o.Place + ")"
@@ -164,7 +166,8 @@ func (o Object) Title() string { return o.Kind + " " + strings.TrimPrefix(o.Name
 // add-on.
 func (o Orphan) OfAddon() bool { return o.Record.Digest == addonRecord }
 
-// holding lists the Kubernetes kinds whose deletion also deletes other objects or data.
+// The variable holding lists the Kubernetes kinds whose deletion also deletes other objects or
+// data.
 var holding = []string{"Namespace", "CustomResourceDefinition", "PersistentVolume", "PersistentVolumeClaim"}
 
 // Stays reports whether kinstall keeps the object in the cluster although its add-on no longer has

@@ -44,8 +44,9 @@ func (r Reset) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// undone describes, for display in a plan, how the reset restores the item o. It returns empty
-// strings if another step removes the item, or if the item is inside a directory that is removed.
+// The method undone describes, for display in a plan, how the reset restores the item o. It returns
+// empty strings if another step removes the item, or if the item is inside a directory that is
+// removed.
 func (r Reset) undone(o fact.Original, all []fact.Original) (verb, what string) {
 	switch {
 	case o.Kind == fact.OriginalDirectory && (o.Absent() || o.WasEmpty()):
@@ -71,7 +72,7 @@ func (r Reset) undone(o fact.Original, all []fact.Original) (verb, what string) 
 
 // Originals returns the list that describes the host's state before installation. Older versions of
 // kinstall did not write this list, so the function adds the directories from the host's state file
-// that the list lacks. If only the cluster uses such a directory, the function assumes that
+// that the list lacks. If such a directory is used only by the cluster, the function assumes that
 // kinstall created it.
 func (r Reset) Originals(facts fact.Set) ([]fact.Original, error) {
 	list, err := facts.File(fact.OriginalsPath)

@@ -124,12 +124,12 @@ type Change struct {
 // writes nothing, but its health check may fail.
 func (c Change) Changes() bool { return c.Action != NoOp && c.Action != Wait }
 
-// because appends a reason.
+// The method "because" appends a reason to the change.
 func (c *Change) because(cause Cause, text string) {
 	c.Reasons = append(c.Reasons, Reason{cause, text})
 }
 
-// troubled adds a failing service's last log lines, and a hint about the cause.
+// The method troubled adds a failing service's last log lines, and a hint about the cause.
 func (c *Change) troubled(trouble, log string) {
 	if log != "" {
 		c.Log = strings.Split(log, "\n")
@@ -187,14 +187,15 @@ func SHA256(data []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// recorded returns a resource's entry in the host's state file, and false if there is none.
+// The function recorded returns a resource's entry in the host's state file, and false if there is
+// none.
 func recorded(facts fact.Set, id ID) (fact.Record, bool) {
 	return facts.Host.State.Record(string(id))
 }
 
-// cause determines whether a file differs because the host changed or because the inventory
-// changed. It compares both the desired digest and the current digest with the digest that kinstall
-// recorded when it last wrote the file.
+// The function cause determines whether a file differs because the host changed or because the
+// inventory changed. It compares both the desired digest and the current digest with the digest
+// that kinstall recorded when it last wrote the file.
 func cause(facts fact.Set, id ID, path, wanted, found string) Reason {
 	record, ok := recorded(facts, id)
 	written := record.Files[path]

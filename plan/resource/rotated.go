@@ -35,9 +35,9 @@ type RotatedCertificate struct {
 // Pair holds the paths of a PEM certificate and its private key.
 type Pair struct{ Path, KeyPath string }
 
-// taken returns the specification that the earlier certificate at c.Takes must meet to be reused.
-// The certificate needs to be valid for only one more hour, because the kubelet will renew it
-// before it expires.
+// The method taken returns the specification that the earlier certificate at c.Takes must meet to
+// be reused. The certificate needs to be valid for only one more hour, because the kubelet will
+// renew it before it expires.
 func (c RotatedCertificate) taken() Certificate {
 	taken := c.Wanted
 	taken.Path, taken.KeyPath, taken.RenewBefore = c.Takes.Path, c.Takes.KeyPath, time.Hour
@@ -64,9 +64,9 @@ func (c RotatedCertificate) Queries() []fact.Query {
 	return append(c.taken().Queries(), fact.Query{Kind: fact.KindCertificates, Name: c.Wanted.Path})
 }
 
-// late defines when the kubelet's renewal of a certificate is overdue: when less than 1/20 (5%) of
-// the lifetime remains. Kubelets normally renew after 70 to 90% of the lifetime (see client-go's
-// certificate manager).
+// The constant late is a divisor of a certificate's lifetime. The kubelet's renewal is overdue when
+// less than 1/20 (5%) of the lifetime remains. Kubelets normally renew after 70 to 90% of the
+// lifetime (see client-go's certificate manager).
 const late = 20
 
 // rotatedRecord returns the state file entry of a certificate that the kubelet renews. The entry
@@ -92,8 +92,8 @@ func (c RotatedCertificate) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// judge parses the certificate on the host and returns the reasons to replace it. cert is nil if
-// parsing fails.
+// The method judge parses the certificate on the host and returns the reasons to replace it. cert
+// is nil if parsing fails.
 func (c RotatedCertificate) judge(facts fact.Set, found fact.Certificates) (cert *x509.Certificate, reasons []Reason) {
 	cert, err := ParseCertificate(found.PEM)
 	if err != nil {
@@ -115,7 +115,8 @@ func (c RotatedCertificate) judge(facts fact.Set, found fact.Certificates) (cert
 	return cert, reasons
 }
 
-// first returns the Change for a host on which the kubelet has no certificate at c.Wanted.Path yet.
+// The method first returns the Change for a host on which the kubelet has no certificate at
+// c.Wanted.Path yet.
 func (c RotatedCertificate) first(facts fact.Set, found fact.Certificates) (Change, error) {
 	change := Change{Action: Create, Record: rotatedRecord()}
 	if _, known := recorded(facts, c.ID()); known || found.Link {

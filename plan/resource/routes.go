@@ -58,7 +58,7 @@ func NewRouteTable(routes []Route) *RouteTable {
 	return table
 }
 
-// ranges returns the smallest set of prefixes that covers exactly the same addresses.
+// The function ranges returns the smallest set of prefixes that covers exactly the same addresses.
 func ranges(prefixes []netip.Prefix) []netip.Prefix {
 	slices.SortFunc(prefixes, func(a, b netip.Prefix) int {
 		return cmp.Or(a.Addr().Compare(b.Addr()), cmp.Compare(a.Bits(), b.Bits()))
@@ -86,7 +86,7 @@ func ranges(prefixes []netip.Prefix) []netip.Prefix {
 
 func (r StaticRoutes) ID() ID { return NewID(KindStaticRoutes, "pods") }
 
-// own reports whether the route leads to the host itself.
+// The method own reports whether the route leads to the host itself.
 func (r StaticRoutes) own(route Route) bool { return slices.Contains(r.Own, route.Via) }
 
 // Leads reports whether the host should have a route to destination.
@@ -194,7 +194,7 @@ func (r StaticRoutes) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// way formats the next hop or device of an observed route.
+// The function way formats the next hop or device of an observed route.
 func way(r fact.Route) string {
 	if r.Via == "" {
 		return "dev " + r.Device
@@ -202,7 +202,7 @@ func way(r fact.Route) string {
 	return "via " + r.Via
 }
 
-// within reports whether one of the ranges contains destination.
+// The function within reports whether one of the ranges contains destination.
 func within(ranges []string, destination string) bool {
 	d, err := netip.ParsePrefix(destination)
 	if err != nil {

@@ -39,8 +39,8 @@ var cordonReasons = map[string]string{
 // maxPodsShown is the maximum number of evicted pods that a plan lists.
 const maxPodsShown = 20
 
-// schedules adds a cordon, uncordon or drain to the Change, if the node needs one to match
-// n.Schedule. It never uncordons a node that someone else cordoned.
+// The method schedules adds a cordon, uncordon or drain to the Change, if the node needs one to
+// match n.Schedule. It never uncordons a node that someone else cordoned.
 func (n Node) schedules(change *Change, found fact.Node) {
 	mark := func(value string) string { return pair(CordonAnnotation, value) }
 	switch was := found.Annotations[CordonAnnotation]; {

@@ -105,8 +105,9 @@ func (p StaticPod) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
-// unproven changes the action to Verify, so that only the health check runs. It is for a service
-// that is up to date, but was started by an apply that ended before the health check passed.
+// The method unproven changes the action to Verify, so that only the health check runs. It is for a
+// service that is up to date, but was started by an apply that ended before the health check
+// passed.
 func (c *Change) unproven() {
 	c.Action = Verify
 	c.because(Unknown, "started by an apply that ended before the health check passed")

@@ -132,7 +132,7 @@ func (u Unit) Diff(facts fact.Set) (Change, error) {
 		case found.LoadState == "not-found":
 			before = ""
 		case before == "activating":
-			before = found.SubState // auto-restart
+			before = found.SubState // for example, "auto-restart"
 		}
 		change.Fields = append(change.Fields, Field{Name: "active", Before: before, After: "active"})
 		switch {

@@ -49,7 +49,8 @@ type Member struct {
 	Unchanged bool
 	// Inconclusive means that the member's health check can pass even if the change is bad. The
 	// member therefore can't serve as the canary, which tests the change for the other members. If
-	// its group has a member that can, this member waits until that one has passed.
+	// another member of its group can be the canary, this member waits until the canary has passed
+	// its health check.
 	Inconclusive bool
 }
 
@@ -254,7 +255,7 @@ func (m *Machine) Step(e Event) []Command {
 	return append(commands, m.next()...)
 }
 
-// expects returns the event that ends a phase.
+// The function expects returns the event that ends a phase.
 func expects(p phase) EventKind {
 	return map[phase]EventKind{asking: Asked, changing: Changed, seeing: Seen, rollingBack: RolledBack, recording: Recorded}[p]
 }
@@ -265,7 +266,7 @@ func (p *program) stop(err error) {
 	}
 }
 
-// next starts all members that may start.
+// The method next starts all members that may start.
 func (m *Machine) next() []Command {
 	commands := m.skipWaiting()
 	for _, name := range slices.Sorted(maps.Keys(m.groups)) {
@@ -288,8 +289,8 @@ func (m *Machine) skipWaiting() []Command {
 	return commands
 }
 
-// begin starts the updates of as many of a group's waiting members as the guarantees in the package
-// comment allow.
+// The method begin starts the updates of as many of a group's waiting members as the guarantees in
+// the package comment allow.
 func (m *Machine) begin(g *group) []Command {
 	var commands []Command
 	down := 0             // the group's members that are down and whose update has not ended
@@ -327,7 +328,7 @@ func (m *Machine) begin(g *group) []Command {
 	return commands
 }
 
-// first returns the first command of a member's update.
+// The method first returns the first command of a member's update.
 func (m *Machine) first(one *member) Command {
 	kind := Ask
 	one.phase = asking

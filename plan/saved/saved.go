@@ -207,8 +207,8 @@ func digest(salt, content []byte) (string, error) {
 	return hex.EncodeToString(key), err
 }
 
-// found describes the current state of the resource that a change modifies, such as "mode 0644" or
-// "nothing".
+// The function found describes the current state of the resource that a change modifies, such as
+// "mode 0644" or "nothing".
 func found(c *resource.Change) string {
 	const enough = 12 // hex digits needed to tell two digests apart
 	switch {

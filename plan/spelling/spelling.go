@@ -8,7 +8,7 @@ import (
 	"github.com/agext/levenshtein"
 )
 
-// longest is the maximum length, in bytes, of a word that is compared.
+// Words that are longer than this many bytes are not compared.
 const longest = 64
 
 // Nearest returns the candidate that word is most likely a misspelling of. If no candidate is
@@ -36,7 +36,7 @@ func Nearest(word string, candidates []string) string {
 
 // distance returns the Levenshtein distance between two words, adjusted for swapped letters. A swap
 // is the most common typo, but Levenshtein counts it as two edits, which is too many for a short
-// word to match. So distance subtracts one if both words consist of the same letters.
+// word to match. The function therefore subtracts one if both words consist of the same letters.
 func distance(a, b string) int {
 	n := levenshtein.Distance(a, b, nil)
 	if n > 1 && len(a) == len(b) && sorted(a) == sorted(b) {

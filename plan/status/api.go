@@ -122,7 +122,9 @@ func (j *judge) api() {
 	}
 	switch {
 	case ready == 0 && slices.ContainsFunc(api.Servers, func(s Server) bool { return s.Unknown }):
-		if !slices.ContainsFunc(checks, func(c resource.Check) bool { return isUnknown(j.failed[c]) }) { // if a check could not run, the loop above has reported it
+		if !slices.ContainsFunc(checks, func(c resource.Check) bool { return isUnknown(j.failed[c]) }) {
+			// Report this only if the loop above has not already reported a check that could not
+			// run.
 			j.find(Unknown, "", "could not check the API: no running API server is on a host that can be reached", "")
 		}
 	case ready == 0:

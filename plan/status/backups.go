@@ -29,9 +29,9 @@ const (
 	seldomBackup = 3
 )
 
-// backups warns if the newest etcd snapshot is too old. It looks for that snapshot on all etcd
-// members, because only the leader takes snapshots and the leader can change. It skips the age
-// check if a member is unreachable, because that member may have a newer snapshot.
+// The method backups warns if the newest etcd snapshot is too old. It looks for that snapshot on
+// all etcd members, because only the leader takes snapshots and the leader can change. It skips the
+// age check if a member is unreachable, because that member may have a newer snapshot.
 func (j *judge) backups() {
 	e := j.doc.Etcd
 	if e == nil {
@@ -41,7 +41,9 @@ func (j *judge) backups() {
 		return
 	}
 	known := true
-	var since time.Time // when the oldest etcd member joined; the age counts from then if there is no backup
+	// The variable "since" is the time when the oldest etcd member joined. If there is no backup,
+	// the age check measures from that time.
+	var since time.Time
 	for _, h := range j.inventory.With(inventory.RoleEtcd) {
 		if j.Unreachable[h.Name] != nil {
 			known = false

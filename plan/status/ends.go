@@ -18,9 +18,9 @@ const (
 
 const day = 24 * time.Hour
 
-// ends checks when the certificates expire. It groups them by who renews them (apply, the kubelet
-// or the user), and adds the next certificate to expire in each group to the document. It also
-// reports certificates that are due for renewal.
+// The method ends checks when the certificates expire. It groups them by who renews them (apply,
+// the kubelet or the user), and adds the next certificate to expire in each group to the document.
+// It also reports certificates that are due for renewal.
 func (j *judge) ends() {
 	next := map[string]End{}
 	due := map[string][]End{}
@@ -67,8 +67,8 @@ func (j *judge) ends() {
 	}
 }
 
-// due adds one finding for all certificates that are due for renewal. The finding names the
-// certificate that expires first.
+// The method due adds one finding for all certificates that are due for renewal. The finding names
+// the certificate that expires first.
 func (j *judge) due(all []End, hint string) {
 	if len(all) == 0 {
 		return

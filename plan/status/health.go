@@ -34,7 +34,8 @@ func (j *judge) etcdUnknown() bool {
 	if _, err := j.Observed.Cluster.EtcdMembers(); err == nil || len(members) == 0 || j.EtcdStopped() {
 		return false
 	}
-	if j.Observed.Cluster.EtcdError() == "" { // if there is an error, j.health reports it
+	if j.Observed.Cluster.EtcdError() == "" {
+		// Add a finding only if the etcd query returned no error. j.health reports such errors.
 		if !slices.ContainsFunc(members, func(h *inventory.Host) bool { return j.Unreachable[h.Name] != nil }) {
 			return false
 		}

@@ -46,7 +46,8 @@ func (j *judge) hosts() {
 	}
 }
 
-// fullest returns the host's file system with the highest usage, or nil if none is known.
+// The function fullest returns the host's file system with the highest usage, or nil if none is
+// known.
 func fullest(h fact.Host) *Disk {
 	var disk *Disk
 	for _, path := range slices.Sorted(maps.Keys(h.DiskUsed)) {
@@ -103,15 +104,15 @@ func programsInTrouble(d *plan.Delta) map[process]trouble {
 	return found
 }
 
-// started reports whether kinstall has started the item's unit or static pod before. The host's
-// state file then has a record of it.
+// The function started reports whether kinstall has started the item's unit or static pod before.
+// The host's state file then has a record of it.
 func started(d *plan.Delta, item plan.Item) bool {
 	return d.Observed.Facts(item.Step.Host).Host.State.Resources[string(item.Step.Resource.ID())] != nil
 }
 
-// blame returns the failure of a unit or static pod, for a caller that mentions it as the cause of
-// a finding. It removes the failure from j.programs, so that otherPrograms does not report it
-// again.
+// The method blame returns the failure of a unit or static pod, so that the caller can name it as
+// the cause of a finding. The method removes the failure from j.programs, so that otherPrograms
+// does not report it again.
 func (j *judge) blame(host, name string) (trouble, bool) {
 	p := process{host, name}
 	t, ok := j.programs[p]

@@ -9,8 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// nodes adds the status of each host's Node object to the document. It also reports problems that
-// would prevent pods from working.
+// The method nodes adds the status of each host's Node object to the document. It also reports
+// problems that would prevent pods from working.
 func (j *judge) nodes() {
 	for i := range j.doc.Hosts {
 		host := &j.doc.Hosts[i]

@@ -104,7 +104,7 @@ func (doc *Document) Unreachable() bool {
 	return slices.ContainsFunc(doc.Hosts, func(h Host) bool { return h.Error != "" })
 }
 
-// judge holds the state that New needs while it builds a Document.
+// The type judge holds the state that New needs while it builds a Document.
 type judge struct {
 	*plan.Delta
 	inventory *inventory.Inventory
@@ -170,7 +170,7 @@ func (j *judge) find(severity Severity, host, text, hint string) {
 	j.doc.Findings = append(j.doc.Findings, f)
 }
 
-// installed reports whether a host is reachable and has resources that kinstall manages.
+// The method installed reports whether a host is reachable and has resources that kinstall manages.
 func (j *judge) installed(host string) bool { return installed(j.Delta, host) }
 
 func installed(d *plan.Delta, host string) bool {
@@ -186,8 +186,8 @@ func hintOf(err error) string {
 	return ""
 }
 
-// because returns "TEXT: CAUSE", or only the text if the cause is empty. It first removes the given
-// prefixes from the cause.
+// The function "because" returns "TEXT: CAUSE", or only the text if the cause is empty. It first
+// removes the given prefixes from the cause.
 func because(text, cause string, prefixes ...string) string {
 	for _, prefix := range prefixes {
 		cause = strings.TrimPrefix(cause, prefix)

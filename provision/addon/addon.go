@@ -68,8 +68,9 @@ func refuse(a *inventory.Addon, source, hint string, cause error) error {
 	}
 }
 
-// verified returns the local path of a manifest or chart, and downloads it first if it is remote.
-// If the download has the wrong digest or is not a chart, the error is a diagnostic for the user.
+// The function verified returns the local path of a manifest or chart, and downloads it first if it
+// is remote. If the download has the wrong digest or is not a chart, the error is a diagnostic for
+// the user.
 func verified(ctx context.Context, a *inventory.Addon, source string, fetch Fetch) (string, error) {
 	path, err := local(ctx, source, fetch)
 	if errors.As(err, new(*release.MismatchError)) || errors.Is(err, errNoChart) {
@@ -121,8 +122,8 @@ const chartLayer = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
 
 var errNoChart = errors.New("it is not a Helm chart")
 
-// local returns the path of a manifest or chart on the local machine. If the source is a URL or an
-// OCI reference, local downloads it first.
+// The function local returns the path of a manifest or chart on the local machine. If the source is
+// a URL or an OCI reference, the function downloads it first.
 func local(ctx context.Context, source string, fetch Fetch) (string, error) {
 	remote, is := inventory.ParseRemote(source)
 	switch {
@@ -160,7 +161,8 @@ func isKustomization(dir string) bool {
 func kustomize(dir string) (manifest []byte, files []string, err error) {
 	disk := &recordingDisk{FileSystem: filesys.MakeFsOnDisk()}
 	options := krusty.MakeDefaultOptions()
-	options.Reorder = krusty.ReorderOptionUnspecified // webhooks last, unless the kustomization sets an order
+	// This option sorts webhooks last, unless the kustomization sets its own order.
+	options.Reorder = krusty.ReorderOptionUnspecified
 	objects, err := krusty.MakeKustomizer(options).Run(disk, dir)
 	if err == nil {
 		manifest, err = objects.AsYaml()

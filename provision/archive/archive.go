@@ -169,8 +169,8 @@ type Archive struct {
 
 	plain    bool // the file is a bare etcd snapshot, not a tar archive
 	identity age.Identity
-	// public holds the archive's CA certificates and its public service account key, by name. The
-	// map is behind a pointer so that Archive values can be compared with ==.
+	// The public field holds the archive's CA certificates and its public service account key, by
+	// name. The map is behind a pointer so that Archive values can be compared with ==.
 	public *map[string][]byte
 }
 
@@ -233,7 +233,7 @@ func (r *cachingIdentity) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 
 func (a *Archive) problem(text, hint string) error { return &Error{a.Path, text, hint} }
 
-// damage converts a read error into an explanation for the user.
+// The method damage converts a read error into an explanation for the user.
 func (a *Archive) damage(err error) error {
 	var other *age.NoIdentityMatchError
 	switch {
@@ -347,7 +347,7 @@ func (a *Archive) verifySnapshot() error {
 	return nil
 }
 
-// checked reads a whole snapshot and verifies its trailing SHA-256 checksum.
+// The function checked reads a whole snapshot and verifies its trailing SHA-256 checksum.
 func checked(snapshot io.Reader, size int64) (fits bool, err error) {
 	sum := sha256.New()
 	if _, err := io.CopyN(sum, snapshot, size-sha256.Size); err != nil {
@@ -357,7 +357,7 @@ func checked(snapshot io.Reader, size int64) (fits bool, err error) {
 	return bytes.Equal(last, sum.Sum(nil)), err
 }
 
-// entries opens the archive. It returns a tar reader and the underlying stream.
+// The method entries opens the archive. It returns a tar reader and the underlying stream.
 func (a *Archive) entries() (*tar.Reader, io.ReadCloser, error) {
 	file, err := os.Open(a.Path)
 	if err != nil {

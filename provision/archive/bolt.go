@@ -41,7 +41,7 @@ var le = binary.LittleEndian
 // boltReader visits the entries of the top-level buckets of a database.
 type boltReader struct {
 	open func() (io.ReadCloser, error)
-	size int64 // of the stream, in bytes
+	size int64 // length of the stream, in bytes
 	// visit is called for each key-value pair, in no particular order. It must not keep the slices,
 	// because their memory is reused.
 	visit func(bucket string, key, value []byte) error

@@ -84,7 +84,7 @@ type scanner struct {
 	etcdVersion string
 }
 
-// object summarizes one revision of a stored object.
+// The type object summarizes one revision of a stored object.
 type object struct {
 	revision string // big-endian, so comparing the strings compares the revisions
 	deleted  bool
@@ -114,7 +114,7 @@ func (s *scanner) visit(bucket string, key, value []byte) error {
 	o := object{revision: string(key), deleted: len(key) > revisionSize, key: resource.KeyOf(kv.Value)}
 	var secret []byte
 	if o.key.Secret() {
-		secret, _ = s.keys.EncryptionKey(o.key.Name) // the plan reports a missing key
+		secret, _ = s.keys.EncryptionKey(o.key.Name) // ignore the error: the plan reports a missing key
 	}
 	if plain, ok := o.key.Decrypt(secret, kv.Value); ok {
 		o.detail = detailOf(name, plain)
@@ -145,7 +145,9 @@ func detailOf(key string, value []byte) string {
 		return decode[corev1.ConfigMap](value).Data["ca.crt"]
 	case key == frontProxyCAKey:
 		return decode[corev1.ConfigMap](value).Data["requestheader-client-ca-file"]
-	case strings.HasPrefix(key, nodes): // the API servers are at least as new as any kubelet
+	case strings.HasPrefix(key, nodes):
+		// A kubelet's version is a lower bound for the cluster's version, because no kubelet is
+		// newer than the API servers.
 		return decode[corev1.Node](value).Status.NodeInfo.KubeletVersion
 	case strings.HasPrefix(key, apiServerPods):
 		if pod := decode[corev1.Pod](value); pod.Annotations[corev1.MirrorPodAnnotationKey] != "" && len(pod.Spec.Containers) > 0 {
@@ -229,12 +231,12 @@ func (s *scanner) summarize(contents *resource.SnapshotContents) {
 	}
 }
 
-// newer compares a version such as "1.36.2" with a tag such as "v1.36.3", and returns the newer
-// version. It ignores a tag that has another format.
+// The function newer compares a version such as "1.36.2" with a tag such as "v1.36.3", and returns
+// the newer version. It ignores a tag that has another format.
 func newer(version, tag string) string {
 	found, tagged := strings.CutPrefix(tag, "v")
 	if !inventory.IsVersion(found) {
-		found, _, _ = strings.Cut(strings.ReplaceAll(found, "+", "-"), "-") // a vendor's suffix
+		found, _, _ = strings.Cut(strings.ReplaceAll(found, "+", "-"), "-") // drop a vendor's suffix
 	}
 	if tagged && inventory.IsVersion(found) && (version == "" || inventory.CompareVersions(found, version) > 0) {
 		return found

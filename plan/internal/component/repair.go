@@ -17,9 +17,9 @@ func copyOf(names resource.Block) resource.File {
 	return NewFile(layout.NamesFile, []byte(begin+"\n"+names.Content+end+"\n"))
 }
 
-// repair adds a timer that restores the /etc/hosts entries, routes and firewall rules that other
-// programs remove. cloud-init rewrites /etc/hosts at each boot, systemd-networkd removes foreign
-// routes, and a firewall reload flushes all rules.
+// The method repair adds a timer that restores the /etc/hosts entries, routes and firewall rules
+// that other programs remove. cloud-init rewrites /etc/hosts at each boot, systemd-networkd removes
+// foreign routes, and a firewall reload flushes all rules.
 func (c *Compiler) repair(h inventory.Host) {
 	script := c.script(h.Name, layout.RepairScript, nil)
 	inputs := []resource.Input{c.unitFile(h.Name, layout.RepairService, nil), c.unitFile(h.Name, layout.RepairTimer, nil)}

@@ -148,10 +148,10 @@ func (c *Compiler) controllerRollout(h inventory.Host, pod string, healthz func(
 	}
 }
 
-// nodeRollout returns the rolling update of a node's container runtime or kubelet. It includes
-// checks that nodes are Ready, except with an external network. There, nodes are not Ready until
-// the user installs a CNI plugin, so Delta.checkExternalNetwork decides later whether to add these
-// checks.
+// nodeRollout returns the rolling update of a node's container runtime or kubelet. The update
+// includes checks that nodes are Ready, unless the pod network is external. With an external
+// network, nodes are not Ready until the user installs a CNI plugin. Delta.checkExternalNetwork
+// then decides later whether to add these checks.
 func (c *Compiler) nodeRollout(h inventory.Host, masters, workers string, after ...resource.Check) model.Rollout {
 	r := model.Rollout{Group: workers, After: after}
 	if h.IsNode() && c.Inventory.Network.Bridged() {

@@ -134,8 +134,8 @@ func (c *Compiler) containerdRegistry(h inventory.Host, r *inventory.Registry) {
 	}))
 }
 
-// proxy adds the drop-ins that set the HTTP proxy through which a runtime reaches registries. It
-// adds nothing without a proxy. Addresses inside the cluster bypass the proxy.
+// The method proxy adds the drop-ins that set the HTTP proxy through which a runtime reaches
+// registries. It adds nothing without a proxy. Addresses inside the cluster bypass the proxy.
 func (c *Compiler) proxy(h inventory.Host, unit string) []resource.Input {
 	inv := c.Inventory
 	p := h.Runtime.Proxy
@@ -164,8 +164,9 @@ func (c *Compiler) registryCredentials(h inventory.Host, path string) {
 	c.place(h.Name, f)
 }
 
-// engine returns the step after which a host can run containers. On a Kubernetes node with Docker,
-// that step starts cri-dockerd, because the kubelet reaches Docker through cri-dockerd.
+// The method engine returns the step after which a host can run containers. On a Kubernetes node
+// with Docker, that step starts cri-dockerd, because the kubelet reaches Docker through
+// cri-dockerd.
 func (c *Compiler) engine(h inventory.Host) []model.StepID {
 	runtime := RuntimeOf(c.Inventory)
 	if h.IsNode() {

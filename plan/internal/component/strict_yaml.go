@@ -32,7 +32,7 @@ func wrongKind(line int, version, kind, wantedVersion, wantedKind string) FilePr
 	return fileProblemf(line, "found apiVersion %q, kind %q; expected %q, %q", version, kind, wantedVersion, wantedKind)
 }
 
-// at returns the source range of the problem's line, without its indentation.
+// The method at returns the source range of the problem's line, without its indentation.
 func (f FileProblem) at(file string, content []byte) *hcl.Range {
 	start := hcl.Pos{Line: max(f.Line, 1), Column: 1}
 	for range start.Line - 1 {

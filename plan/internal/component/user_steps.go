@@ -76,9 +76,9 @@ func (c *Compiler) addedSince(begin int) []model.StepID {
 	return ids
 }
 
-// once adds a step for a resource, unless kinstall or an earlier `step` block has already added
-// that resource. In that case the existing step's dependencies stay unchanged. It returns the
-// step's ID.
+// The method once adds a step for a resource, unless kinstall or an earlier `step` block has
+// already added that resource. In that case the existing step's dependencies stay unchanged. It
+// returns the step's ID.
 func (c *Compiler) once(host string, r resource.Resource, after []model.StepID) model.StepID {
 	if c.resource(host, r.ID()) == nil {
 		c.Add(host, r, after)
@@ -125,11 +125,14 @@ func (c *Compiler) userStep(s *inventory.UserStep, h inventory.Host, files map[s
 	}
 	before := slices.Clone(previous)
 	var inputs []resource.Input
-	for _, name := range s.Packages { // The packages are inputs of the unit. Installing a package can start the unit before the block's files exist.
+	for _, name := range s.Packages {
+		// Make the package an input of the unit, because installing it can start the unit before
+		// the block's files exist.
 		inputs = append(inputs, resource.Package{Name: name})
 		before = append(before, c.once(host, resource.Package{Name: name}, previous))
 	}
-	for _, wanted := range settings(s.Sysctls) { // Compiler.prepare has already added these parameters, so only wait for them
+	for _, wanted := range settings(s.Sysctls) {
+		// Compiler.prepare has already added a step for each sysctl. Only depend on that step.
 		set := c.resource(host, resource.Sysctl{Key: wanted.Name}.ID()).(resource.Sysctl)
 		if set.Value != wanted.Value {
 			twice(wanted.Name)

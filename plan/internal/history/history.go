@@ -201,7 +201,8 @@ func Parse(file []byte) (Log, error) {
 		return Log{}, fmt.Errorf("it has version %d, and this kinstall reads version %d", l.Version, version)
 	}
 	for _, apply := range l.Applies {
-		if _, err := apply.Time.MarshalJSON(); err != nil { // Go can parse some times that it can't encode, and those would make Format panic
+		if _, err := apply.Time.MarshalJSON(); err != nil {
+			// Go parses some timestamps that it can't encode again. They would make Format panic.
 			return Log{}, err
 		}
 	}

@@ -104,7 +104,7 @@ func UnitOfDropIn(id resource.ID) resource.ID {
 // PodID is the ID of a static pod.
 func PodID(pod string) resource.ID { return resource.StaticPod{Path: ManifestPath(pod)}.ID() }
 
-// keepalived, which holds the virtual IP.
+// The unit and files of keepalived.
 const (
 	// KeepalivedUnit is the unit of keepalived, which moves the virtual IP between the load
 	// balancer's hosts.

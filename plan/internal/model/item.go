@@ -53,9 +53,9 @@ type Problem struct {
 	Hint    string `json:"hint,omitempty"`
 }
 
-// Orphans returns a deletion for each resource in a host's state file for which the function gone
-// returns true. Services are listed first. The deletions have no dependencies yet, because package
-// order adds them later.
+// Orphans returns a deletion for each resource in a host's state file that the predicate "gone"
+// selects. Services are listed first. The deletions have no dependencies yet, because package order
+// adds them later.
 func Orphans(host string, state fact.State, gone func(resource.ID) bool) []Item {
 	var ids []string
 	for id := range state.Resources {

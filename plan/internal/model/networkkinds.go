@@ -13,19 +13,19 @@ import (
 // user's settings for the network are in the inventory.
 type NetworkKind struct {
 	Kind string
-	// programs lists the daemons that carry pod traffic between hosts, in any configuration of this
-	// network. The routes and interfaces that they leave behind are not listed, because
-	// resource.Descriptor.CarriesPods identifies those.
+	// The programs field lists the daemons that carry pod traffic between hosts, in any
+	// configuration of this network. The routes and interfaces that they leave behind are not
+	// listed, because resource.Descriptor.CarriesPods identifies those.
 	programs []resource.ID
 	// EachHost lists the resource types that change whenever a node is added or removed, such as
 	// static routes. It includes types that only other kinstall versions create. Deleting such a
 	// resource does not mean that the cluster switches to another pod network.
 	EachHost []resource.Kind
-	// learnt is true if the daemon installs a route to each other host's subnet. metric is the
-	// metric of those routes.
+	// The learnt field is true if the daemon installs routes to the subnets of all other hosts. The
+	// metric field holds the metric of those routes.
 	learnt bool
 	metric int
-	// reached holds a description, for users, of how hosts reach each other's pods. The key is the
+	// The reached field describes, for users, how hosts reach each other's pods. The key is the
 	// network's backend, mode or tunnel type, or "" if the network has no such option.
 	reached map[string]string
 	// Withdraws is true if the network's routes disappear as soon as it is removed.

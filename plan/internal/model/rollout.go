@@ -57,8 +57,8 @@ const (
 )
 
 // NeedsRollingUpdate reports whether a service is changed by a rolling update. The parameter "up"
-// is true if the service is running on this host. The parameter "living" is true if its rolling
-// update group is in service.
+// is true if the service is running on this host. The parameter "living" is true if the service's
+// group is in service: at least one of its instances is running and has passed a health check.
 //
 // A running service needs a rolling update if its group is in service. A stopped service that ran
 // before also needs one, so that its old files are restored if it does not start with the new
@@ -81,7 +81,7 @@ func IsRunning(r resource.Resource, facts fact.Set) bool {
 	case resource.StaticPod:
 		found, err := facts.Pod(r.Name)
 		return err == nil && found.Running
-	case resource.Certificate: // the API server's certificate, see component.Compiler.certificates
+	case resource.Certificate: // only the API server's certificate has a rolling update
 		found, err := facts.Pod(layout.APIServerPod)
 		return err == nil && found.Running
 	}
@@ -106,9 +106,9 @@ func WasHealthy(r resource.Resource, facts fact.Set) bool {
 	return known && !record.Unproven
 }
 
-// IsPart reports whether a file that a service reads at startup is written during the service's
-// rolling update, instead of before it. That is the case if the plan changes the file, or if an
-// earlier apply changed the file without recording it.
+// IsPart reports whether a step belongs to the rolling update of a service. The step must write a
+// file that the service reads at startup. It belongs to the update if the plan changes the file, or
+// if an earlier apply changed the file without recording it.
 //
 // Packages and images are always installed before the rolling update. The distribution's package
 // manager replaces packages itself, and a new image does not replace the old one, because it has

@@ -96,7 +96,8 @@ func inManifest(pod string) func(Observed, string) string {
 	}
 }
 
-// OfArtifact reads the installed version of a release from a host's state file.
+// OfArtifact returns a function that reads the installed version of a release from a host's state
+// file.
 func OfArtifact(release string) func(Observed, string) string {
 	id := string(resource.NewID(resource.KindArtifact, release))
 	return func(o Observed, host string) string {
@@ -143,7 +144,7 @@ func DistinctVersions(found []HostVersion) []string {
 	return slices.Compact(versions)
 }
 
-// software is a component and the version that the inventory sets for it.
+// The type software is a component and the version that the inventory sets for it.
 type software struct {
 	Versioned
 	Wanted string

@@ -31,7 +31,7 @@ type Graph struct {
 
 	networkOrphans, orphans []model.Item // the planned deletions, see Arrange
 	rule                    *Rule        // the rule that is currently being applied
-	pending                 Dependencies // new dependencies that commit has not yet copied to Step.After
+	pending                 Dependencies // new dependencies that Graph.commit has not yet copied to Step.After
 }
 
 // Edges lists the dependencies that one rule adds to a step. The Before slice is shared and must
@@ -44,8 +44,8 @@ type Edges struct {
 // Dependencies maps steps to the steps that they wait for.
 type Dependencies map[model.StepID][]model.StepID
 
-// dependencies returns each step's Step.After. Dependencies that are still pending are not
-// included.
+// The method dependencies returns each step's Step.After. Dependencies that are still pending are
+// not included.
 func (g *Graph) dependencies() Dependencies {
 	deps := make(Dependencies, len(g.Items))
 	for _, item := range g.Items {
@@ -54,8 +54,8 @@ func (g *Graph) dependencies() Dependencies {
 	return deps
 }
 
-// wait makes a step wait for other steps. The new dependencies are pending until Graph.commit
-// copies them to Step.After.
+// The method wait makes a step wait for other steps. The new dependencies are pending until
+// Graph.commit copies them to Step.After.
 func (g *Graph) wait(id model.StepID, before ...model.StepID) {
 	if len(before) == 0 {
 		return
@@ -67,7 +67,7 @@ func (g *Graph) wait(id model.StepID, before ...model.StepID) {
 	g.record(id, before)
 }
 
-// follow makes each step in the first list wait for all steps in the second list.
+// The method follow makes each step in the first list wait for all steps in the second list.
 func (g *Graph) follow(later, earlier []model.StepID) {
 	for _, id := range later {
 		g.wait(id, earlier...)
@@ -83,8 +83,8 @@ func (g *Graph) insert(items []model.Item) {
 	g.Items = append(g.Items, items...)
 }
 
-// record stores the current rule as the reason for the given dependencies of a step, so that
-// `kinstall explain` can show it.
+// The method record stores the current rule as the reason for the given dependencies of a step, so
+// that `kinstall explain` can show it.
 func (g *Graph) record(id model.StepID, before []model.StepID) {
 	if g.Edges == nil {
 		g.Edges = map[model.StepID][]Edges{}
@@ -92,9 +92,9 @@ func (g *Graph) record(id model.StepID, before []model.StepID) {
 	g.Edges[id] = append(g.Edges[id], Edges{g.rule, before})
 }
 
-// commit copies the pending dependencies to Step.After. A rule calls commit only if it needs the
-// complete graph, because the other rules expect Step.After to hold only the dependencies that
-// components declared.
+// The method commit copies the pending dependencies to Step.After. A rule calls commit only if it
+// needs the complete graph, because the other rules expect Step.After to hold only the dependencies
+// that components declared.
 func (g *Graph) commit() { g.commitTo(g.Items) }
 
 func (g *Graph) commitTo(items []model.Item) {

@@ -11,13 +11,15 @@ import (
 
 // keyOrder holds the working state of changeKeys.
 type keyOrder struct {
-	graph   *Graph
-	items   map[model.StepID]*model.Item
-	steps   []model.Item
-	last    []model.StepID // the steps that the next added step must wait for
-	pods    []model.StepID // the steps that start or restart API servers
-	reads   []model.StepID
-	crossed bool // the wait for all API servers, before the first write with a new key, has been added
+	graph *Graph
+	items map[model.StepID]*model.Item
+	steps []model.Item
+	last  []model.StepID // the steps that the next added step must wait for
+	pods  []model.StepID // the steps that start or restart API servers
+	reads []model.StepID
+	// The crossed field is true once the plan waits for all API servers to be able to read the new
+	// key. That wait is added only once, before the first write with the key.
+	crossed bool
 }
 
 // changeKeys adds the steps that add and remove the API servers' encryption keys, and orders them:
@@ -60,8 +62,9 @@ func (g *Graph) changeKeys() {
 	g.insert(k.steps)
 }
 
-// add adds the step for one change of encryption keys. The last stage writes a host's final
-// configuration file. The plan already has a step for that file, so add updates that step instead.
+// The method add creates the step for one change of encryption keys. The last stage is an
+// exception: it writes a host's final configuration file, and the plan already has a step for that
+// file. In that stage, the method updates the existing step.
 func (k *keyOrder) add(c keyring.Change) {
 	wanted := len(k.graph.Keyring) > 0
 	if c.Stage != keyring.StageRead && wanted && !k.crossed {
@@ -70,7 +73,8 @@ func (k *keyOrder) add(c keyring.Change) {
 	}
 	restoring := k.graph.Restoring
 	if c.Stage != keyring.StageRead && restoring {
-		k.last = append(k.last, model.NewStepID(model.Cluster, layout.EtcdGateID)) // wait for the restored etcd, because its objects must be rewritten
+		// Wait until etcd is restored, because the restored objects must be rewritten.
+		k.last = append(k.last, model.NewStepID(model.Cluster, layout.EtcdGateID))
 	}
 	switch c.Stage {
 	case keyring.StageRewrite:
@@ -110,8 +114,8 @@ func (k *keyOrder) add(c keyring.Change) {
 	}
 }
 
-// reloads reports whether a running API server will reload its encryption configuration file after
-// this change, without a restart.
+// The method reloads reports whether a running API server will reload its encryption configuration
+// file after this change, without a restart.
 func (k *keyOrder) reloads(c keyring.Change) bool {
 	if c.Stage == keyring.StageRead && k.graph.Restoring {
 		return false // the API server may be down until etcd is restored
@@ -140,7 +144,7 @@ func reasonOf(c keyring.Change) resource.Reason {
 	return resource.Reason{Cause: resource.Intent, Text: "all API servers must be able to read a new key before any of them writes with it"}
 }
 
-// put appends a step that waits for the previous one.
+// The method put appends a step that waits for the previous one.
 func (k *keyOrder) put(host string, r resource.Resource) {
 	step := model.Step{Host: host, Resource: r, After: slices.Clone(k.last)}
 	directory := model.NewStepID(host, resource.Directory{Path: layout.EncryptionDirectory}.ID())
@@ -157,10 +161,10 @@ func (k *keyOrder) put(host string, r resource.Resource) {
 	k.last = []model.StepID{step.ID()}
 }
 
-// finish orders the step that writes an API server's final encryption configuration. If the keys
-// change in stages, the step runs after all stages. If there are no stages and the API server
-// starts or restarts, the step runs before that start. Otherwise the file changes on one API server
-// at a time.
+// The method finish orders the step that writes an API server's final encryption configuration. If
+// the keys change in stages, the step runs after all stages. If there are no stages and the API
+// server starts or restarts, the step runs before that start. Otherwise the file changes on one API
+// server at a time.
 func (k *keyOrder) finish(item *model.Item) {
 	config, ok := item.Step.Resource.(resource.EncryptionConfig)
 	if !ok || config.Read { // keyOrder.add has already ordered this step

@@ -43,8 +43,8 @@ func (g *Graph) switchNetwork() {
 	g.insert(append(interim, h.gates...))
 }
 
-// handover builds the sequence of connectivity checks for a switch of pod networks. Each check
-// waits for the previous one.
+// The type handover builds the sequence of connectivity checks for a switch of pod networks. Each
+// check waits for the previous one.
 type handover struct {
 	inventory *inventory.Inventory
 	hosts     []string // hosts that run pods, in inventory order
@@ -62,7 +62,8 @@ func (g *Graph) newHandover(reroutes bool) *handover {
 	for _, row := range g.Plan.Addresses {
 		switch {
 		case row.Bridge == "" || !g.Plan.Covers(row.Host):
-		case g.Unreachable[row.Host] != nil && !reroutes: // no problem, because the route to this host does not change
+		case g.Unreachable[row.Host] != nil && !reroutes:
+			// The unreachable host is not a problem, because the routes to it do not change.
 		case g.Unreachable[row.Host] != nil:
 			g.Problems = append(g.Problems, model.Problem{Host: row.Host, Summary: "can't be reached, and the pod network changes: its pods would lose their connection to other hosts' pods",
 				Hint: "make the host reachable, or remove it from the inventory; with -limit, only the hosts that you name are changed"})
@@ -75,15 +76,15 @@ func (g *Graph) newHandover(reroutes bool) *handover {
 	return h
 }
 
-// gate appends a connectivity check to the sequence.
+// The method gate appends a connectivity check to the sequence.
 func (h *handover) gate(kind resource.CheckKind, host, text string, after []model.StepID) {
 	step := model.Step{Host: model.Cluster, Resource: resource.Gate{Check: resource.Check{Kind: kind, Host: host, Text: text}}, After: model.SortedIDs(slices.Concat(after, h.last))}
 	h.gates = append(h.gates, model.Item{Step: &step, Change: &resource.Change{Action: resource.Wait}})
 	h.last = []model.StepID{step.ID()}
 }
 
-// arrive orders the steps that install the new network: cluster-wide steps first, then one host at
-// a time, with a check after each host. It returns these steps, grouped by host.
+// The method arrive orders the steps that install the new network: cluster-wide steps first, then
+// one host at a time, with a check after each host. It returns these steps, grouped by host.
 func (h *handover) arrive(g *Graph, interim []model.Item) map[string][]model.StepID {
 	arriving, ahead := map[string][]model.StepID{}, map[string]model.StepID{}
 	for _, item := range g.Items {
@@ -116,9 +117,9 @@ func (h *handover) arrive(g *Graph, interim []model.Item) map[string][]model.Ste
 	return arriving
 }
 
-// depart adds the connectivity checks for removing the old network, one host at a time. The result
-// maps each host to the check that must pass before the old network is removed from that host.
-// Cluster-wide resources are removed first.
+// The method depart adds the connectivity checks for removing the old network, one host at a time.
+// The result maps each host to the check that must pass before the old network is removed from that
+// host. Cluster-wide resources are removed first.
 func (h *handover) depart(leaving []model.Item) map[string][]model.StepID {
 	turn := map[string][]model.StepID{model.Cluster: h.last}
 	gone, pods := map[string][]model.StepID{}, map[string]bool{}
@@ -171,11 +172,11 @@ func (g *Graph) interimRoutes(hosts []string, leaving []model.Item) []model.Item
 	return items
 }
 
-// switches reports whether pod traffic between existing hosts may take a new path. That is the case
-// if an old network is removed, or if a network daemon restarts.
+// The method switches reports whether pod traffic between existing hosts may take a new path. That
+// is the case if an old network is removed, or if a network daemon restarts.
 func (g *Graph) switches(leaving []model.Item) bool {
 	if !g.Plan.Inventory.Network.Bridged() {
-		return false // the new network is external, so kinstall has no switch to order
+		return false // the new network is external, so the user controls the migration
 	}
 	for _, item := range g.Items {
 		if !item.Step.Successor {
@@ -192,9 +193,9 @@ func (g *Graph) switches(leaving []model.Item) bool {
 	})
 }
 
-// reroutes reports whether pod traffic really takes a new path. It returns false if flannel only
-// restarts with an unchanged network configuration and nothing is removed. That happens when
-// flannel is upgraded, or when the address of the API or of etcd changes.
+// The method reroutes reports whether pod traffic really takes a new path. It returns false if
+// flannel only restarts with an unchanged network configuration and nothing is removed. That
+// happens when flannel is upgraded, or when the address of the API or of etcd changes.
 func (g *Graph) reroutes(leaving []model.Item) bool {
 	if len(leaving) > 0 || g.Plan.Inventory.Network.Kind != inventory.NetworkFlannel {
 		return true
@@ -234,9 +235,9 @@ func (g *Graph) removeOldNetwork(leaving []model.Item, turn map[string][]model.S
 	}
 }
 
-// mtu orders a change of the pods' MTU, so that packets always fit both networks. A lower MTU is
-// set before traffic takes the new path. A higher MTU is set only after no traffic takes the old
-// path.
+// The method mtu orders a change of the pods' MTU, so that packets always fit both networks. A
+// lower MTU is set before traffic takes the new path. A higher MTU is set only after no traffic
+// takes the old path.
 func (g *Graph) mtu(arriving map[string][]model.StepID, end model.StepID) {
 	for _, item := range g.Items {
 		s := item.Step

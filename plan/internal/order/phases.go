@@ -176,7 +176,7 @@ func (g *Graph) PhaseOf(s *model.Step) *Phase {
 			return phaseCleanup
 		}
 	case resource.EtcdRemoval:
-		if model.RemovesLate(g.Members, r) { // the member runs until all etcd clients have the new list
+		if model.RemovesLate(g.Members, r) { // the member must stay until all etcd clients have the new member list
 			return phaseCleanup
 		}
 	case resource.EncryptionStage:
@@ -225,8 +225,8 @@ func (g *Graph) PhaseOf(s *model.Step) *Phase {
 	return phasePreparation
 }
 
-// listed returns the phase that lists a step's rolling update group, health check type or resource
-// type. It returns nil if no phase does.
+// The method listed looks up a step's phase by the step's rolling update group, health check type
+// or resource type. It returns nil if no phase matches.
 func (g *Graph) listed(s *model.Step) *Phase {
 	if s.Rollout != nil {
 		return g.phaseOfGroup(s.Rollout.Group)

@@ -36,9 +36,9 @@ func (g *Graph) removeHosts() {
 	}
 }
 
-// independent returns the steps of the first list that don't depend, even indirectly, on any step
-// of the second list. A service's files are written during its rolling update, so they count as
-// having the service's dependencies.
+// The method independent returns the steps of the first list that don't depend, even indirectly, on
+// any step of the second list. The steps that write a service's files run during the service's
+// rolling update, so they inherit the service's dependencies.
 func (g *Graph) independent(some, others []model.StepID) []model.StepID {
 	if len(others) == 0 {
 		return some
@@ -219,7 +219,7 @@ func installedRuntime(facts fact.Set, runtime component.RuntimeKind) bool {
 	return err == nil && slices.ContainsFunc(fact.ParseOriginals(list.Content), func(o fact.Original) bool { return o.Name == runtime.Data && o.Absent() })
 }
 
-// add appends a step with the given dependencies, and returns its ID.
+// The method add appends a step with the given dependencies, and returns its ID.
 func (g *Graph) add(host string, r resource.Resource, change resource.Change, after []model.StepID) model.StepID {
 	step := &model.Step{Host: host, Resource: r}
 	g.Items = append(g.Items, model.Item{Step: step, Change: &change})

@@ -13,8 +13,9 @@ import (
 // crashLoop is how long a container must run before the kubelet resets its restart backoff.
 const crashLoop = 10 * time.Minute
 
-// restore adds the steps that restore a snapshot on all etcd members. First, every member prepares
-// the restored data. Then all members stop. Only then do they start again with that data.
+// The method restore adds the steps that restore a snapshot on all etcd members. First, every
+// member prepares the restored data. Then all members stop. Only then do they start again with that
+// data.
 func (g *Graph) restore() {
 	if len(g.Restores) == 0 {
 		return
@@ -83,16 +84,18 @@ func (g *Graph) restartControlPlane(served bool) {
 		}
 		found, err := g.Observed.Facts(item.Step.Host).Pod(pod.Name)
 		if err != nil || !found.Running || !served && found.Attempt > 0 && found.Age < crashLoop {
-			continue // a pod that is stopped, or crash-looping because etcd is down, has no cache to drop
+			// The pod is stopped, or is crash-looping because etcd is down. It has no cache to
+			// drop.
+			continue
 		}
 		item.Change.Action, item.Change.Evidence = resource.Restart, strconv.Itoa(found.PID)
 		item.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "restart: its cache has newer object versions than the restored etcd, and it would keep using them"}}
 	}
 }
 
-// lostNodes deletes the Node objects of hosts that the inventory no longer lists. Otherwise
-// Kubernetes would wait minutes for those machines before it reschedules their pods, which may
-// include CoreDNS.
+// lostNodes returns steps that delete the Node objects of hosts that the inventory no longer lists.
+// Otherwise Kubernetes would wait minutes for those machines before it reschedules their pods,
+// which may include CoreDNS.
 func (g *Graph) lostNodes() []model.Item {
 	serves := model.APIServerGates(g.Items)
 	var gone []string

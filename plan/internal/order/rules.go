@@ -1,6 +1,6 @@
-// Package order adds the dependencies between steps that depend on the cluster's current state,
-// such as the order of an upgrade. It also adds related steps, such as connectivity checks. Rules
-// lists the ordering rules, and phases.go lists the phases of an apply.
+// Package order adds dependencies between steps, based on the cluster's current state. For example,
+// it orders an upgrade. It also adds related steps, such as connectivity checks. Rules lists the
+// ordering rules, and phases.go lists the phases of an apply.
 package order
 
 import (

@@ -101,8 +101,8 @@ func (g *Graph) upgradeBalancers() {
 	}
 }
 
-// planned returns the plan's steps for the given resources on the given hosts. Steps on unreachable
-// hosts are included. They never finish, so a step that waits for them does not start.
+// The method planned returns the plan's steps for the given resources on the given hosts. Steps on
+// unreachable hosts are included. They never finish, so a step that waits for them does not start.
 func (g *Graph) planned(hosts []*inventory.Host, ids ...resource.ID) []model.StepID {
 	var all []model.StepID
 	for _, h := range hosts {
@@ -115,7 +115,7 @@ func (g *Graph) planned(hosts []*inventory.Host, ids ...resource.ID) []model.Ste
 	return all
 }
 
-// remaining returns the units, static pods and gates that are not being removed.
+// The method remaining returns the units, static pods and gates that are not being removed.
 func (g *Graph) remaining() map[model.StepID]*model.Step {
 	steps := map[model.StepID]*model.Step{}
 	for _, item := range g.Items {
@@ -129,7 +129,7 @@ func (g *Graph) remaining() map[model.StepID]*model.Step {
 	return steps
 }
 
-// remains reports whether a step's resource and host are both still in the inventory.
+// The method remains reports whether a step's resource and host are both still in the inventory.
 func (g *Graph) remains(s *model.Step) bool {
 	_, listed := g.Plan.Host(s.Host)
 	return !isOrphan(s) && (listed || s.Host == model.Cluster)

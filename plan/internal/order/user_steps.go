@@ -70,9 +70,9 @@ func (g *Graph) stepsAfterPhases() {
 	}
 }
 
-// stepsBeforePhases orders the `step` blocks that have a `before` attribute. Changes in the named
-// phase and in all later phases wait for such a block, if they are on the block's hosts or apply
-// Kubernetes objects.
+// stepsBeforePhases orders the `step` blocks that have a `before` attribute. Such a block runs
+// before the named phase and all later phases. In those phases, two kinds of changes wait for it:
+// changes on the block's hosts, and changes of Kubernetes objects.
 //
 // Steps that the block itself depends on, such as its file's directory, don't wait, because that
 // would be a cycle. To find those steps, this rule must run after the other rules have added their
@@ -98,8 +98,8 @@ func (g *Graph) stepsBeforePhases() {
 	}
 }
 
-// span returns the indices of the first and the last phase with the given name. Several consecutive
-// phases can share the name that `before` and `after` use.
+// The method span returns the indices of the first and the last phase with the given name. Several
+// consecutive phases can share the name that `before` and `after` use.
 func (g *Graph) span(name string) (first, last int) {
 	first = slices.IndexFunc(g.Phases(), func(p *Phase) bool { return p.name == name })
 	for last = first; g.Phases()[last+1].name == name; {

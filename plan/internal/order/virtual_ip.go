@@ -21,7 +21,7 @@ func (g *Graph) virtualIPFirst() {
 		return item.Step.ID() == gate || item.Step.Resource.ID() == certificate && item.Change.Changes()
 	})
 	if !slices.Contains(before, gate) {
-		return // the virtual IP's hosts are unreachable
+		return // the virtual IP has no health check, because its hosts are unreachable
 	}
 	g.follow(model.StepsOf(g.Items, func(item model.Item) bool {
 		return item.Change.Changes() && item.Change.Action != resource.Create && LeadsToEndpoint(item.Step)

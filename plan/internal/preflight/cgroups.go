@@ -8,8 +8,9 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// checkCgroups reports a node with cgroup v1 whose kubelet would refuse to start. failCgroupV1 is
-// true by default since Kubernetes 1.35, and the kubelet's flag overrides its configuration file.
+// checkCgroups reports a problem if a node uses cgroup v1 and the kubelet would therefore refuse to
+// start. The kubelet setting failCgroupV1 is true by default since Kubernetes 1.35. The flag
+// --fail-cgroupv1 overrides that setting.
 func checkCgroups(inv *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
 	if !host.IsNode() || !o.Facts.Host.CgroupV1 {
 		return nil

@@ -25,8 +25,8 @@ type HostCondition struct {
 	// exits at once on an installed host.
 	Script string
 	args   func(*model.Index, inventory.Host) []string // arguments of the script
-	// evaluate turns the script's output into problems. It is nil if a separate function, such as
-	// CheckConnectivity, evaluates the output of several hosts together.
+	// The evaluate function turns the script's output into problems. It is nil if a separate
+	// function, such as CheckConnectivity, evaluates the output of several hosts together.
 	evaluate func(p *model.Index, host inventory.Host, lines []string, facts fact.Host) []model.Problem
 	// If risk is true, a failed check is only a warning and does not block the apply.
 	risk bool

@@ -15,8 +15,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// portNeed describes a port that must be reachable. The at field selects the hosts that listen on
-// the port, and the from field selects the hosts that connect to it.
+// portNeed describes a port that must be reachable. The field "at" selects the hosts that listen on
+// the port, and the field "from" selects the hosts that connect to it.
 type portNeed struct {
 	what     string
 	port     func(*inventory.Inventory) int
@@ -230,7 +230,8 @@ func CheckConnectivity(p *model.Index, observed model.Observed, unreachable map[
 	return problems
 }
 
-// openPortHint returns a hint on opening a host's firewall to the cluster's networks and to clients.
+// openPortHint returns a hint that explains how to open a host's firewall to the cluster's networks
+// and to clients.
 func openPortHint(inv *inventory.Inventory, host inventory.Host, facts fact.Set) string {
 	var networks []string
 	add := func(network string) {

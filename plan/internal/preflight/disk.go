@@ -67,8 +67,8 @@ done`,
 	}
 }
 
-// nearest is a script fragment that replaces each path argument with its nearest existing
-// directory.
+// The constant nearest is a script fragment that replaces each path argument with its nearest
+// existing directory.
 const nearest = `for p; do
 	while [ ! -d "$p" ]; do p=${p%/*}; p=${p:-/}; done
 	set -- "$@" "$p"

@@ -24,7 +24,7 @@ func CheckDrains(p *model.Index, observed model.Observed) []model.Problem {
 	return problems
 }
 
-// drained returns the nodes that the plan drains.
+// The function drained returns the nodes that the plan drains.
 func drained(p *model.Index, observed model.Observed) []resource.Node {
 	var nodes []resource.Node
 	for i := range p.Steps {
@@ -35,7 +35,7 @@ func drained(p *model.Index, observed model.Observed) []resource.Node {
 	return nodes
 }
 
-// DrainRisks warns about pods whose eviction a disruption budget currently forbids.
+// DrainRisks warns about pods that can't be evicted now because of a PodDisruptionBudget.
 func DrainRisks(p *model.Index, observed model.Observed) []model.Problem {
 	var risks []model.Problem
 	for _, node := range drained(p, observed) {

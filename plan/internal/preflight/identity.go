@@ -76,8 +76,8 @@ func CheckIdentities(p *model.Index, observed model.Observed) []model.Problem {
 	return problems
 }
 
-// sharing returns the groups of two or more hosts for which the function argument returns the same
-// non-empty value. The groups are in inventory order.
+// The function sharing groups the hosts by the key that its second argument returns, and ignores
+// empty keys. It returns the groups that have two or more hosts, in inventory order.
 func sharing(all []identity, of func(identity) string) [][]identity {
 	groups := map[string][]identity{}
 	for _, i := range all {

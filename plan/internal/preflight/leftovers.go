@@ -24,7 +24,8 @@ var installers = []struct{ file, name, remove string }{
 	{"/var/snap/microk8s", "MicroK8s", "snap remove --purge microk8s"},
 }
 
-// leftovers returns the checks for leftovers of other installers, networks and clusters.
+// The function leftovers returns the checks for the remains of other installers, networks and
+// clusters.
 func leftovers() []HostCondition {
 	return []HostCondition{
 		{
@@ -159,7 +160,8 @@ func foreignManifests(names []string) []string {
 	return files
 }
 
-// existing is a script fragment that prints each of its path arguments that exists.
+// The constant existing is a script fragment. It takes paths as arguments, and prints those that
+// exist.
 const existing = `for f; do [ -e "$f" ] && echo "$f"; done`
 
 func containers(count string) string {

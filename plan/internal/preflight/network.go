@@ -72,7 +72,7 @@ func CheckKernel(inv *inventory.Inventory, host inventory.Host, o model.Observat
 	kmod := resource.Package{Name: "kmod"}
 	if found, err := o.Facts.Package(kmod.Name); err == nil && !found.Installed &&
 		slices.ContainsFunc(kmod.Names(o.Facts), func(name string) bool { return strings.HasPrefix(name, "kernel-") }) {
-		return nil // the package that will be installed provides the modules
+		return nil // the apply will install a kernel package that provides the modules
 	}
 	for _, need := range kernelNeeds {
 		if !need.on(inv, host) {
@@ -272,7 +272,9 @@ func checkAddresses(p *model.Index, host inventory.Host, o model.Observation) []
 	for _, route := range o.Facts.Host.Routes {
 		destination, err := netip.ParsePrefix(route.Destination)
 		if err != nil || devices[route.Device] || destination == p.Inventory.Cluster.ServiceCIDR && route.Via == "" {
-			continue // skip, among others, the route to the Service network that serviceRoute asks users to add
+			// Skip invalid routes, and routes through an interface that is already handled. Also
+			// skip the direct route to the Service network, which serviceRoute tells users to add.
+			continue
 		}
 		planned, known := p.Subnets[route.Destination]
 		if known && (planned.Host == host.Name || planned.Address == route.Via) {
@@ -311,7 +313,9 @@ func checkOverrides(p *model.Index, host inventory.Host, o model.Observation) []
 			}
 		}
 	}
-	if len(later[layout.SysctlMinimumFile]) == 0 { // no file sorts after the first of kinstall's two files, so neither is overridden
+	if len(later[layout.SysctlMinimumFile]) == 0 {
+		// SysctlMinimumFile sorts before SysctlFile. If no file overrides the former, none
+		// overrides the latter.
 		return nil
 	}
 	var problems []model.Problem
@@ -332,7 +336,7 @@ func checkOverrides(p *model.Index, host inventory.Host, o model.Observation) []
 	return problems
 }
 
-// dotted returns a kernel parameter's name as sysctl(8) prints it.
+// The function dotted returns a kernel parameter's name as sysctl(8) prints it.
 func dotted(key string) string {
 	if i := strings.IndexAny(key, "./"); i >= 0 && key[i] == '/' {
 		return strings.NewReplacer("/", ".", ".", "/").Replace(key)

@@ -22,7 +22,9 @@ func CheckOpenVSwitch(inv *inventory.Inventory, host inventory.Host, o model.Obs
 	for _, name := range component.OpenVSwitchModules(n) {
 		found, err := o.Facts.Module(name)
 		if err != nil || found.Exists || found.Value != "" {
-			continue // the module is available, or the query failed and the step that loads the module reports that
+			// The module is available, or the query failed. A failed query is reported by the step
+			// that loads the module.
+			continue
 		}
 		hint := fmt.Sprintf("set `datapath = %q` in the network block and give each host a tunnel_address, or boot a kernel that has the module", inventory.DatapathUserspace)
 		if component.InUserspace(inv) {

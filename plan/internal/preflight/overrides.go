@@ -14,7 +14,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// overrides returns the checks for files and rules that would override kinstall's configuration.
+// The function overrides returns the checks for files and rules that would override kinstall's
+// configuration.
 func overrides() []HostCondition {
 	return []HostCondition{
 		{

@@ -148,7 +148,7 @@ const diskNeeded = 2 << 30
 
 func checkDisk(_ *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
 	if len(o.Facts.Host.State.Resources) > 0 {
-		return nil // already installed, and existing files are not downloaded again
+		return nil // an installed host already has the binaries and images
 	}
 	for _, path := range []string{"/", "/var/lib"} {
 		if free, known := o.Facts.Host.DiskFree[path]; known && free < diskNeeded {

@@ -64,7 +64,7 @@ func CheckSkew(p *model.Index, o model.Observed) []model.Problem {
 	return problems
 }
 
-// passThrough returns a hint on upgrading through an intermediate minor version.
+// passThrough returns a hint that tells the user to upgrade to an intermediate minor version first.
 func passThrough(minor, target string) string {
 	patch := inventory.PatchOf(minor)
 	if patch == "" {
