@@ -12,13 +12,13 @@ type batchKind int
 // in this list that has steps ready to run. Binaries are slow to transfer, so other batches may run
 // during that transfer; only batchPrograms and batchImages must wait for it.
 const (
-	unbatched batchKind = iota // runs alone, at any time
+	unbatched batchKind = iota // the step is not part of a batch and may start at any time
 	batchDirectories
 	batchBinaries
 	batchPackages
 	batchRevertible // steps with automatic rollback; one new SSH connection confirms the whole batch
 	batchFiles
-	batchPrograms // units, and new static pods
+	batchPrograms // systemd units, and static pods that don't exist yet
 	batchImages
 )
 
@@ -37,7 +37,8 @@ func (k batchKind) mayRunWith(other batchKind) bool {
 }
 
 // batchKindOf returns the category of batch in which a graph node's step can run. It returns
-// unbatched for a rolling update, because package rollout decides when each rolling update runs.
+// unbatched for a rolling update, because the rollout package decides when each rolling update
+// runs.
 func batchKindOf(n *graphNode) batchKind {
 	item := n.item()
 	switch {
@@ -48,7 +49,9 @@ func batchKindOf(n *graphNode) batchKind {
 	}
 	switch r := item.Step.Resource.(type) {
 	case resource.Directory:
-		if r.Unit == "" || item.Change.Action == resource.Create { // changing an existing service directory is not batched: it stops the service and changes owners recursively
+		// Don't batch a change to a service's existing directory, because that change stops the
+		// service and changes owners recursively.
+		if r.Unit == "" || item.Change.Action == resource.Create {
 			return batchDirectories
 		}
 	case resource.Module:
@@ -60,13 +63,16 @@ func batchKindOf(n *graphNode) batchKind {
 	case resource.File, resource.AuthorityFile, resource.Certificate, resource.Block:
 		return batchFiles
 	case resource.RotatedCertificate:
-		if r.Join == nil && len(item.Change.Reasons) == 0 { // not batched if the step must wait for a bootstrap token or restart the kubelet
+		// Don't batch a step that must wait for a bootstrap token or restart the kubelet.
+		if r.Join == nil && len(item.Change.Reasons) == 0 {
 			return batchFiles
 		}
 	case resource.Unit:
 		return batchPrograms
 	case resource.StaticPod:
-		if item.Change.Action == resource.Create { // replacing a static pod is not batched, because the step waits for the old pod to stop
+		// Don't batch the replacement of a static pod, because that step waits for the old pod to
+		// stop.
+		if item.Change.Action == resource.Create {
 			return batchPrograms
 		}
 	case resource.Image:
@@ -75,8 +81,9 @@ func batchKindOf(n *graphNode) batchKind {
 	return unbatched
 }
 
-// repeatable reports whether a step's script may be run again alone if the batch's shared script
-// fails. Such a script is quick, is safe to run twice, and has no output that the caller reads.
+// The function repeatable reports whether a step's script may be run again alone if the batch's
+// shared script fails. Such a script is quick, is safe to run twice, and has no output that the
+// caller reads.
 func repeatable(n *graphNode) bool {
 	switch n.item().Step.Resource.(type) {
 	case resource.Sysctl, resource.FirewallRule, resource.Route, resource.StaticRoutes:

@@ -16,7 +16,7 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// tokens creates and deletes bootstrap tokens.
+// The type tokens creates and deletes bootstrap tokens.
 type tokens interface {
 	create(ctx context.Context, lifetime time.Duration) (cluster.Token, error)
 	remove(ctx context.Context, token cluster.Token) error

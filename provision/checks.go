@@ -15,16 +15,16 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// tryTimeout limits one attempt of a health check that is retried. Queries that are not retried use
-// the longer timeout for reading a host's state. A short timeout could make such a query fail on a
-// slow host, and that failure would prevent a rollback.
+// tryTimeout limits one attempt of a health check that is retried. Don't use it for a query that
+// runs only once: such a query could time out on a slow host, and the failure would prevent a
+// rollback. Those queries use the longer Deadlines.Observe.
 const tryTimeout = 10 * time.Second
 
 // checker runs health checks on hosts and on the cluster.
 type checker interface {
-	// processes identifies the running processes that the health checks in r refer to, so that they
-	// can be told apart from new processes after the change. It also records which of the checks
-	// pass now.
+	// The method "processes" identifies the running processes that the health checks in r refer to.
+	// Comparing the result with the processes after a change shows whether they were restarted. It
+	// also records which of the checks pass now.
 	processes(ctx context.Context, r plan.Rollout) (processes, error)
 	// waitBeforeChange waits until it is safe to change one instance of a service in a rolling
 	// update, for example until the other etcd members are healthy.
@@ -37,7 +37,7 @@ type checker interface {
 	// hasRead returns nil if a host's API server has loaded the encryption configuration with the
 	// given digest. The time argument is when the file was written.
 	hasRead(ctx context.Context, host, digest string, since time.Time) error
-	// gate waits until the condition of g is met.
+	// The method gate waits until the condition of g is met.
 	gate(ctx context.Context, g resource.Gate, report func(string)) error
 }
 
@@ -47,11 +47,12 @@ type clusterChecks struct {
 	reached *UnreachedError // progress of the external load balancer check, kept across attempts
 }
 
-// try runs a check once.
+// The method "try" runs a check once.
 func (e clusterChecks) try(ctx context.Context, c resource.Check, before processes, statuses map[resource.Process]processStatus) error {
 	switch c.Kind {
 	case resource.CheckProcess:
-		return nil // nothing to do here: the caller has already checked the processes, with one query for each host
+		// The caller has already checked the processes, with one query for each host.
+		return nil
 	case resource.CheckEtcd, resource.CheckEtcdWithout:
 		return e.tryEtcd(ctx, c)
 	case resource.CheckAPIServer:

@@ -43,9 +43,9 @@ func (e clusterChecks) tryEndpoint(ctx context.Context, c resource.Check) error 
 	return errors.Join(failed...)
 }
 
-// endpoint returns the cluster endpoint, with a dialer that connects from a reachable host. It
-// prefers a control-plane node that runs no load balancer, so that the connection takes the same
-// network path as other clients' connections.
+// The method endpoint returns the cluster endpoint, with a dialer that connects from a reachable
+// host. It prefers a control-plane node that runs no load balancer, so that the connection takes
+// the same network path as other clients' connections.
 func (e clusterChecks) endpoint() cluster.Server {
 	inv := e.Fleet.Inventory
 	hosts := slices.DeleteFunc(slices.Clone(inv.Hosts), func(h inventory.Host) bool { return e.delta.Unreachable[h.Name] != nil })

@@ -23,7 +23,9 @@ func (e clusterChecks) tryEtcd(ctx context.Context, c resource.Check) error {
 			return etcdHealthError(health)
 		}
 	case c.Host == "" && !health.Healthy():
-		if health.OnlyFull() { // the only problem is the NOSPACE alarm, and this apply has already raised the storage quota
+		if health.OnlyFull() {
+			// The only problem is the NOSPACE alarm. This apply has already raised the storage
+			// quota, so disarm the alarm. The next attempt of this check can then pass.
 			return errors.Join(etcdHealthError(health), e.disarmNoSpaceAlarm(ctx))
 		}
 		return etcdHealthError(health)

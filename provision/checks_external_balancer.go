@@ -71,7 +71,9 @@ func hasExternalBalancer(inv *inventory.Inventory) bool {
 // an answer from any API server is enough.
 func (e clusterChecks) tryExternal(ctx context.Context, endpoint cluster.Instance) error {
 	inv := e.Fleet.Inventory
-	waiting := map[string]string{} // API servers that have not answered yet: maps certificate digest to host name
+	// This map lists the API servers that have not answered yet. It maps the digest of each
+	// server's certificate to its host name.
+	waiting := map[string]string{}
 	var from []string
 	if e.reached == nil {
 		e.reached = &UnreachedError{}

@@ -49,7 +49,8 @@ type podPaths struct {
 	before map[string]map[string]connectivity
 }
 
-// of returns the connectivity that was recorded between the given host and each other host.
+// The method "of" returns the connectivity that was recorded between the given host and each other
+// host.
 func (p *podPaths) of(host string) map[string]connectivity {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -69,8 +70,9 @@ func (p *podPaths) put(a, b string, found connectivity) {
 }
 
 // waitReachable waits until the pods of g.Host have at least the connectivity that they had before
-// the change. After the previous network is removed, packets as large as the pod MTU must pass too.
-// If g.Host is empty, waitReachable only records the current connectivity.
+// the change. For resource.CheckStillReachable, which runs after the previous pod network is
+// removed, packets as large as the pod MTU must also pass. If g.Host is empty, waitReachable only
+// records the current connectivity.
 func (e clusterChecks) waitReachable(ctx context.Context, g resource.Gate, report func(string)) error {
 	if g.Host == "" {
 		return e.probePodPaths(ctx, report)
@@ -217,8 +219,8 @@ func (e clusterChecks) pingPeers(ctx context.Context, host string, peers []strin
 	return found, nil
 }
 
-// waitRoutesLearned waits until the network's routing daemon on every host has set a route to each other
-// host's subnet.
+// waitRoutesLearned waits until the network's routing daemon on every host has set a route to each
+// other host's subnet.
 func (e clusterChecks) waitRoutesLearned(ctx context.Context, report func(string)) error {
 	metric, learnt := plan.LearntRouteMetric(e.delta.Plan.Inventory)
 	if !learnt {

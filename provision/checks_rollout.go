@@ -26,7 +26,7 @@ const (
 	minUptime = 3 * time.Second
 )
 
-// processes implements checker.
+// The method "processes" implements checker.
 func (e clusterChecks) processes(ctx context.Context, r plan.Rollout) (processes, error) {
 	p := processes{identity: map[resource.Process]string{}, pod: map[resource.Process]string{}}
 	for host, wanted := range processesOf(r.After) {

@@ -84,7 +84,9 @@ func (e clusterChecks) waitUsable(ctx context.Context, report func(string)) erro
 	if e.Snapshots != nil {
 		e.awaitAPIEndpoints(ctx, report)
 	}
-	views := map[string]plan.Observation{} // results of the hosts that have passed the pod connectivity check; these hosts are not probed again
+	// This map keeps the probe results of the hosts that have passed the pod connectivity check, so
+	// that these hosts are not probed again.
+	views := map[string]plan.Observation{}
 	var last error
 	hint, since := "", time.Now()
 	for {
@@ -112,8 +114,8 @@ func (e clusterChecks) waitUsable(ctx context.Context, report func(string)) erro
 }
 
 // tryUsable makes one attempt of the check that waitUsable repeats. It first queries the Kubernetes
-// API for the status of the nodes and system pods. Only if the API shows no problem does it probe
-// the pod network from the hosts.
+// API for the status of the nodes and system pods. If the API shows no problem, it then probes the
+// pod network from the hosts.
 func (e clusterChecks) tryUsable(ctx context.Context, views map[string]plan.Observation) error {
 	p := e.delta.Plan
 	client, err := e.kubernetes(ctx)

@@ -23,7 +23,7 @@ type peer struct {
 	err   error // why the host could not be queried
 }
 
-// peers returns the VIP status of each reachable load balancer host, in inventory order.
+// The method peers returns the VIP status of each reachable load balancer host, in inventory order.
 func (e clusterChecks) peers(ctx context.Context, vip netip.Addr) []peer {
 	script := fmt.Sprintf("if [ -n \"$(ip -o addr show to %s)\" ]; then echo has; fi\nif systemctl is-active --quiet -- %s; then echo could; fi\n",
 		shell.Quote(vip.String()), shell.Quote(plan.KeepalivedUnit))

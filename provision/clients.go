@@ -30,8 +30,8 @@ func (e *Executor) etcd(ctx context.Context) ([]cluster.Member, *tls.Config, err
 	return e.Fleet.Etcd(ctx, e.Fleet.HostsWith(inventory.RoleEtcd))
 }
 
-// instance returns a client for one API server. The client authenticates with a short-lived
-// administrator certificate.
+// The method instance returns a client for one API server. The client authenticates with a
+// short-lived administrator certificate.
 func (e clusterChecks) instance(server cluster.Server) (cluster.Instance, error) {
 	config, err := e.Fleet.ClientTLS(plan.AuthorityKubernetes)
 	return cluster.Instance{Server: server, TLS: config}, err

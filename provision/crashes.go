@@ -38,9 +38,9 @@ func turnCrashLimit(resource.Process) int { return 2 }
 // are checked but not changed. The cause of their past crashes, such as a restarting API server,
 // may be gone.
 //
-// A running process may therefore not crash again: its limit is its current crash count plus one. A
-// process that is waiting to be restarted gets one more, because backOff adds one to its count for
-// the crash that has already happened.
+// The limit for a running process is its current crash count plus one, so its next crash is a
+// failure. The limit for a process that is waiting to be restarted is its count plus two, because
+// backOff will add the crash that has already happened. No limit is lower than turnCrashLimit.
 func newCrashLimit(first map[resource.Process]processStatus) func(resource.Process) int {
 	return func(p resource.Process) int {
 		s, more := first[p], 1
@@ -57,16 +57,17 @@ func newCrashLimit(first map[resource.Process]processStatus) func(resource.Proce
 // with the same manifest lengthen the wait too.
 //
 // If a pod that was already restarted stays down for longer than a normal start takes, it has
-// therefore crashed again. The map stores since when each such pod has been down.
+// therefore crashed again. For each such pod, the map stores the time at which the pod was first
+// seen down.
 type backOff map[resource.Process]struct {
 	since    time.Time
 	pod      string
 	restarts int
 }
 
-// counts returns a copy of the process statuses with corrected crash counts. It adds one crash for
-// each pod that the kubelet is waiting to restart, because the pod's restart count does not include
-// the latest crash yet.
+// The method "counts" returns a copy of the process statuses with corrected crash counts. It adds
+// one crash for each pod that the kubelet is waiting to restart, because the pod's restart count
+// does not include the latest crash yet.
 func (b backOff) counts(found map[resource.Process]processStatus, now time.Time) map[resource.Process]processStatus {
 	counted := map[resource.Process]processStatus{}
 	for p, s := range found {
@@ -94,7 +95,7 @@ const (
 	watchInterval = 3 * time.Second
 )
 
-// watch polls processes while a step waits for them, to detect crash loops early.
+// The type watch polls processes while a step waits for them, to detect crash loops early.
 type watch struct {
 	checks    clusterChecks
 	byHost    map[string][]resource.Process
@@ -137,9 +138,10 @@ func (w *watch) poll(ctx context.Context) error {
 		for _, p := range sortedProcesses(found) {
 			s := found[p]
 			if _, known := w.first[p]; !known {
-				// Normally count all crashes. The counter is reset when a pod's manifest is written
-				// or a unit is started, which usually happened in this run. If the count is already
-				// at the limit, count only the latest crash and later ones.
+				// Normally, ignore no crashes: they probably all happened in this run, because
+				// writing a pod's manifest or starting a unit resets the crash count. If the count
+				// is already at the limit on the first poll, ignore all earlier crashes except the
+				// latest.
 				w.first[p] = 0
 				if s.crashes >= gateCrashes {
 					w.first[p] = s.crashes - 1

@@ -89,7 +89,8 @@ func (r *run) startBatch(steps []*graphNode) {
 // Options.Parallelism for all hosts together.
 //
 // A step that only waits for a condition (a gate) needs no slot. Rolling updates take no slot
-// either: package rollout limits them, and they may wait for another step that needs a slot.
+// either, because they may wait for another step that needs one. The rollout package limits their
+// number.
 func (r *run) reserveSlot(n *graphNode) bool {
 	if n.gate() {
 		return true

@@ -11,9 +11,9 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// drainable returns the load balancers from which a backend server can be removed temporarily while
-// that server is updated. It omits each load balancer whose configuration file this run has yet to
-// change, because that file does not have the expected content yet.
+// The method drainable returns the load balancers from which a backend server can be removed
+// temporarily while that server is updated. It omits each load balancer whose configuration file
+// this run has yet to change, because that file does not have the expected content yet.
 func (r *run) drainable(member plan.Item) []plan.Drain {
 	return slices.DeleteFunc(slices.Clone(member.Step.Rollout.Drains), func(d plan.Drain) bool {
 		return r.changes[plan.NewStepID(d.Host, d.File.ID())]

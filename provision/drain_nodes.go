@@ -11,8 +11,8 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
-// nodes is the interface for cordoning, draining and deleting Kubernetes nodes. The reason for a
-// cordon is one of the resource.CordonFor… constants.
+// The type nodes is the interface for cordoning, draining and deleting Kubernetes nodes. The reason
+// for a cordon is one of the resource.CordonFor… constants.
 type nodes interface {
 	// cordon marks a node unschedulable. It returns false if the node was already cordoned for
 	// another reason.

@@ -28,20 +28,23 @@ type Executor struct {
 	originals    map[string][]fact.Original // the resources whose original state this run must save, by host
 	mirrors      map[string]*mirror         // the mirror that each host downloads from, by host name
 	repositories map[string]neededRelease   // the bundled package repository that each host installs from, by host name
-	// reverts manages the automatic rollback of steps that may break SSH access.
+	// The field "reverts" manages the automatic rollback of steps that may break SSH access.
 	reverts *reverts
 
-	// stopping is canceled when the run is interrupted or loses a lock. No further step starts
-	// after that, and steps that only wait for a condition end early.
+	// The field stopping is canceled when the run is interrupted or loses a lock. No further step
+	// starts after that, and steps that only wait for a condition end early.
 	stopping context.Context
-	// nodes cordons and drains nodes. If it is nil, Apply uses the real cluster.
+	// The field nodes cordons and drains nodes. If it is nil, Apply uses the real cluster.
 	nodes nodes
-	// tokens manages the kubelets' bootstrap tokens. If it is nil, Apply uses the real cluster.
+	// The field tokens manages the kubelets' bootstrap tokens. If it is nil, Apply uses the real
+	// cluster.
 	tokens tokens
-	// checks runs the health checks. If it is nil, Apply uses the real hosts and cluster.
+	// The field "checks" runs the health checks. If it is nil, Apply uses the real hosts and
+	// cluster.
 	checks checker
 	paths  podPaths
-	// reachableLimit limits the wait for pod connectivity between hosts. 0 selects reachableTimeout.
+	// reachableLimit limits the wait for pod connectivity between hosts. 0 selects
+	// reachableTimeout.
 	reachableLimit time.Duration
 
 	notify   sync.Mutex
@@ -76,7 +79,7 @@ func (e *Executor) work(host string) *hostWork {
 	return w
 }
 
-// facts returns the facts of a host at plan time.
+// The method facts returns the facts of a host at plan time.
 func (e *Executor) facts(host string) fact.Set { return e.delta.Observed.Facts(host) }
 
 // Apply executes the delta. Steps run in parallel, each after its dependencies. When a step fails,

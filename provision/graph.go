@@ -15,8 +15,8 @@ type graphNode struct {
 	items    []plan.Item
 	turnPlan *plan.Turn             // nil outside a rolling update
 	turn     *turn                  // execution state of turnPlan
-	staging  bool                   // large files are being transferred to the host
-	stages   bool                   // large files still need to be transferred
+	staging  bool                   // the node's binaries are queued for transfer or are being transferred
+	stages   bool                   // the node has binaries that are not on the host yet
 	staged   map[plan.StepID]string // paths of the transferred files on the host
 	stageErr error                  // why the transfer failed
 	begun    time.Time
@@ -33,11 +33,12 @@ type graphNode struct {
 	batch     *batch.Step // set when the node's batch starts
 }
 
-// item returns the node's main step with its change. For a rolling update, that is the step of the
-// service itself, which comes after the steps that write the service's files.
+// The method item returns the node's main step with its change. For a rolling update, that is the
+// step of the service itself, which comes after the steps that write the service's files.
 func (n *graphNode) item() plan.Item { return n.items[len(n.items)-1] }
 
-// name returns the name by which the state machine in package rollout identifies the node.
+// The method "name" returns the name by which the state machine in package rollout identifies the
+// node.
 func (n *graphNode) name() string { return string(n.item().Step.ID()) }
 
 func (n *graphNode) gate() bool {
@@ -47,10 +48,10 @@ func (n *graphNode) gate() bool {
 
 func (n *graphNode) host() string { return n.item().Step.Host }
 
-// needs reports whether n must be skipped if the given predecessor fails. That is true except for
-// two dependencies that only set an order. A Helm release still runs if another add-on's CRD fails.
-// Kubernetes objects and Helm releases still run if an image import fails, because a failed import
-// on one host must not block changes to the whole cluster.
+// The method "needs" reports whether n must be skipped if the given predecessor fails. Two kinds of
+// dependency only set an order, and needs returns false for them. A Helm release still runs if
+// another add-on's CRD fails. Kubernetes objects and Helm releases still run if an image import
+// fails, because a failed import on one host must not block changes to the whole cluster.
 func (n *graphNode) needs(before *graphNode) bool {
 	own, other := n.item().Step.Resource, before.item().Step.Resource
 	if release, ok := own.(resource.Release); ok && release.Prefers(other) {

@@ -27,12 +27,13 @@ import (
 // because it serves the files with openssl.
 type mirror struct {
 	host inventory.Host
-	// serving is canceled when the apply ends or the server fails. Its cause is the server's error.
+	// The field serving is canceled when the apply ends or the server fails. Its cause is the
+	// server's error.
 	serving context.Context
 	stop    context.CancelCauseFunc
 
 	filling     sync.Mutex
-	has         sync.Map // set of the digests of the files that the mirror already has
+	has         sync.Map // digests of the files that the mirror already has
 	credentials []byte   // nil until the server is started
 
 	sending sync.Mutex // the server accepts one connection at a time

@@ -55,8 +55,8 @@ func (e *Executor) packagesScript(host string) string {
 }
 
 // saveOriginalsScript saves the current state of files, units and settings on a host, so that a
-// reset can restore them. Its standard input names one of them on each line, as a type and a name
-// separated by a tab. Those that an earlier run has saved are skipped.
+// reset can restore them. Each line of its standard input names one file, unit or setting, as a
+// type and a name separated by a tab. The script skips entries that an earlier run has saved.
 //
 // The script updates the list of saved originals last, and atomically. If the script is
 // interrupted, the next run therefore saves them again.

@@ -133,8 +133,8 @@ func checkWritableDir(dir string) error {
 type neededRelease struct{ location, sha256 string }
 
 // releaseNeededBy returns the release file that an item transfers to its host, or false if there is
-// none. If the plan deferred the check of an image until apply, releaseNeededBy assumes that the
-// image is needed only if the host's state file does not list it.
+// none. The plan may not know yet whether a host needs an image (resource.Deferred).
+// releaseNeededBy then assumes that the host needs the image unless its state file lists it.
 func (e *Executor) releaseNeededBy(item plan.Item) (neededRelease, bool) {
 	if !item.Change.Changes() {
 		return neededRelease{}, false
@@ -259,7 +259,9 @@ func (e *Executor) checkDiskSpace(sizes map[neededRelease]int64) error {
 	var failures []error
 	for _, host := range slices.Sorted(maps.Keys(sent)) {
 		sizes := slices.SortedFunc(maps.Values(sent[host]), func(a, b int64) int { return cmp.Compare(b, a) })
-		var all, atOnce int64 // atOnce is the size of the stepsPerHost largest files. A batch may upload more files, but unpacks them one at a time.
+		// atOnce is the total size of the largest files, counting at most stepsPerHost files. A
+		// batch may upload more files, but it unpacks them one at a time.
+		var all, atOnce int64
 		for i, size := range sizes {
 			if all += size; i < stepsPerHost {
 				atOnce += size

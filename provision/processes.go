@@ -14,26 +14,27 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// processes identifies the processes of one service instance at one point in time. Comparing the
-// identities before and after a change shows whether a process was restarted. The identity of a
-// stopped process is "".
+// The type "processes" identifies the processes of one service instance at one point in time.
+// Comparing the identities before and after a change shows whether a process was restarted. The
+// identity of a stopped process is "".
 type processes struct {
 	identity map[resource.Process]string
 	// pod is the UID of each static pod, whether it is running or not. Each version of a manifest
 	// has a different UID.
 	pod map[resource.Process]string
-	// passing records which health checks passed at that time. It is nil if the checks were not
-	// run.
+	// The field passing records which health checks passed at that time. It is nil if the checks
+	// were not run.
 	passing  map[resource.Check]bool
 	any      bool // don't require a restart: any running process passes the health check
 	reloaded bool // the processes are reloaded, not restarted
-	// restarted is true if only the container of a static pod is replaced, and not the pod.
+	// The field restarted is true if only the container of a static pod is replaced, and not the
+	// pod.
 	restarted bool
 }
 
-// started returns the identity of the process that runs the step's systemd unit. The host's state
-// file stores this value to identify the process that read the unit's current files. If the step is
-// not a unit, started returns "".
+// The method started returns the identity of the process that runs the step's systemd unit. The
+// host's state file stores this value to identify the process that read the unit's current files.
+// If the step is not a unit, started returns "".
 func (p processes) started(step plan.Step) string {
 	if unit, ok := step.Resource.(resource.Unit); ok {
 		return p.identity[resource.Process{Host: step.Host, Unit: unit.Name}]
@@ -47,9 +48,9 @@ func (p processes) isNew(process resource.Process, identity string) bool {
 	return p.any || p.reloaded || p.identity[process] == "" || p.identity[process] != identity
 }
 
-// rollback returns a copy of r with the health checks to run after a rollback. It keeps only the
-// checks that passed before the change, and the checks that the processes are running. The dropped
-// checks could fail even after a successful rollback: they may require the new version (for
+// The method rollback returns a copy of r with the health checks to run after a rollback. It keeps
+// only the checks that passed before the change, and the checks that the processes are running. The
+// dropped checks could fail even after a successful rollback: they may require the new version (for
 // example, a new port), or may test something that was already broken.
 func (p processes) rollback(r plan.Rollout) plan.Rollout {
 	if p.passing == nil {
@@ -61,8 +62,8 @@ func (p processes) rollback(r plan.Rollout) plan.Rollout {
 	return r
 }
 
-// previous reports whether s still describes the static pod from before the change. This happens
-// shortly after a change, because the kubelet notices a new manifest only after a delay.
+// The method previous reports whether s still describes the static pod from before the change. This
+// happens shortly after a change, because the kubelet notices a new manifest only after a delay.
 func (p processes) previous(process resource.Process, s processStatus) bool {
 	return !p.any && !p.restarted && s.pod != "" && s.pod == p.pod[process]
 }

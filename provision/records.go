@@ -101,7 +101,9 @@ func (e *Executor) flush(ctx context.Context, hosts []string) error {
 			continue // the workstation and the Kubernetes API have no state file
 		}
 		group.Go(func() error {
-			if m.State.Changed() { // the state can change even if no step ran on the host (see adopt), so the originals may not be saved yet
+			if m.State.Changed() {
+				// The state can change even if no step ran on the host (see adopt). In that case,
+				// nothing has called saveOriginals for the host yet.
 				errs[i] = e.saveOriginals(ctx, m)
 			}
 			if errs[i] == nil {

@@ -28,7 +28,7 @@ type Rehearsal struct{ delta *plan.Delta }
 // Rehearse returns a Rehearsal, which shows the scripts that applying d would run.
 func Rehearse(d *plan.Delta) Rehearsal { return Rehearsal{d} }
 
-// uploaded is the placeholder for the path of an upload on the host.
+// The constant uploaded is the placeholder for the path of an upload on the host.
 const uploaded = "UPLOAD"
 
 // Scripts returns the scripts that an item runs on its host.
@@ -87,9 +87,9 @@ func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
 	return result
 }
 
-// digests matches SHA-256 digests, so that they can be masked in scripts that write secret or
-// generated content. A short secret could be guessed from its digest, and the digest of generated
-// content is not known before apply.
+// The variable digests matches SHA-256 digests, so that they can be masked in scripts that write
+// secret or generated content. A short secret could be guessed from its digest, and the digest of
+// generated content is not known before apply.
 var digests = regexp.MustCompile(`\b[0-9a-f]{64}\b`)
 
 // maxShownInput limits how many bytes of a script's standard input are shown.
@@ -110,9 +110,9 @@ func shownScript(item plan.Item, command ssh.Command, private bool) render.Scrip
 	return s
 }
 
-// placeholders sets a placeholder digest for each input file of the task's service whose content is
-// generated only during apply, such as a certificate. The service's script can't be built without
-// these digests. placeholders reports whether it set any placeholder.
+// The method placeholders sets a placeholder digest for each input file of the task's service whose
+// content is generated only during apply, such as a certificate. The service's script can't be
+// built without these digests. placeholders reports whether it set any placeholder.
 func (t *task) placeholders() bool {
 	unknown := false
 	for _, input := range resource.InputsOf(t.item.Step.Resource) {

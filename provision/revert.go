@@ -64,19 +64,20 @@ func (e *UndoneError) Hint() string {
 
 func (e *UndoneError) Unwrap() error { return e.Last }
 
-// reverts manages automatic rollback for one run. A step that may break SSH access is called
-// revertible, and runs in a rollback session: the host saves its state, and restores that state
-// unless kinstall confirms the change in time. A host has one session at a time.
+// The type "reverts" manages automatic rollback for one run. A step that may break SSH access is
+// called revertible, and runs in a rollback session: the host saves its state, and restores that
+// state unless kinstall confirms the change in time. A host has one session at a time.
 type reverts struct {
 	timeout time.Duration
 	touched map[string]*confirm.Touched // everything that revertible steps may change, by host
-	// inputs maps the step of a revertible unit to the items that write the unit's files. The
-	// writes field maps the step of each of these items to the path of its file.
+	// The field inputs maps the step of a revertible unit to the items that write the unit's files.
+	// The field "writes" maps the step of each of these items to the path of its file.
 	inputs map[plan.StepID][]plan.Item
 	writes map[plan.StepID]string
-	// settles maps the step of a revertible unit to the paths of all the unit's files. When the
-	// step is confirmed, the host deletes its rollback copies of these files. The list includes
-	// files that this run does not write, because an interrupted run may have left copies of them.
+	// The field "settles" maps the step of a revertible unit to the paths of all the unit's files.
+	// When the step is confirmed, the host deletes its rollback copies of these files. The list
+	// includes files that this run does not write, because an interrupted run may have left copies
+	// of them.
 	settles map[plan.StepID][]string
 
 	run string // prefix of this run's session tokens
@@ -164,7 +165,7 @@ func addTouched(t *confirm.Touched, item plan.Item) {
 	}
 }
 
-// host returns the session state of a host.
+// The method host returns the session state of a host.
 func (r *reverts) host(name string) *revertHost {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -174,9 +175,9 @@ func (r *reverts) host(name string) *revertHost {
 	return r.hosts[name]
 }
 
-// revertible runs the given function for a step, with automatic rollback if the step may break SSH
-// access. Such a step completes only after kinstall confirms it over a new SSH connection. Without
-// confirmation, the host rolls the step back and the error is an *UndoneError.
+// The method revertible runs the given function for a step, with automatic rollback if the step may
+// break SSH access. Such a step completes only after kinstall confirms it over a new SSH
+// connection. Without confirmation, the host rolls the step back and the error is an *UndoneError.
 //
 // Concurrent steps on a host share one rollback session. The first step begins the session, and the
 // last step to finish confirms it. A step that fails returns its own error. If the host is still
@@ -186,7 +187,9 @@ func (t *task) revertible(ctx context.Context, do func(context.Context) error) e
 	switch {
 	case t.machine == nil || r == nil:
 		return do(ctx)
-	case r.writes[t.item.Step.ID()] != "": // this step writes a file of a unit with automatic rollback: save the old file, so that the unit's rollback can restore it
+	case r.writes[t.item.Step.ID()] != "":
+		// This step writes a file that belongs to a unit with automatic rollback. Save the old file
+		// first, so that the unit's rollback can restore it.
 		return do(fleet.WithOpening(ctx, "set -e\n"+confirm.Keep([]string{r.writes[t.item.Step.ID()]})))
 	case !t.item.RevertsItself():
 		return do(ctx)

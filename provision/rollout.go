@@ -38,8 +38,8 @@ func (r *run) runRolloutCommand(c rollout.Command) {
 			r.endTurn(n, c)
 			return
 		}
-		// The update ends with this Kubernetes node still cordoned, because the update failed on
-		// another host or the run was interrupted. Uncordon the node first.
+		// This Kubernetes node is still cordoned, but its update ends early because the update
+		// failed on another host or the run was interrupted. Uncordon the node first.
 		r.running++
 		r.executor.Fleet.Options.OnPanic.Go(func() {
 			r.uncordon(n.turn)

@@ -16,9 +16,9 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// run holds the state of one Apply while it executes the dependency graph. The fields need no
-// mutex, because only the goroutine that calls [run.execute] uses them. Each step runs in its own
-// goroutine and sends its outcome to the done channel.
+// The type "run" holds the state of one Apply while it executes the dependency graph. The fields
+// need no mutex, because only the goroutine that calls [run.execute] uses them. Each step runs in
+// its own goroutine and sends its outcome to the done channel.
 type run struct {
 	executor *Executor
 	ctx      context.Context // canceled when the run is interrupted; no step starts after that
@@ -47,7 +47,7 @@ type run struct {
 	firstErr error
 }
 
-// outcome is the result of a step, or of one stage of a rolling update.
+// The type outcome is the result of a step, or of one stage of a rolling update.
 type outcome struct {
 	node    *graphNode
 	event   *rollout.Event   // result of a rolling update stage; if set, the fields below are unused
@@ -114,7 +114,8 @@ func (r *run) execute() (*Report, error) {
 		select {
 		case o := <-r.done:
 			r.running--
-			if interrupt != nil && r.ctx.Err() != nil { // check for an interrupt first, because it may have caused this outcome
+			// Handle an interrupt before the outcome, because the interrupt may have caused it.
+			if interrupt != nil && r.ctx.Err() != nil {
 				interrupt = nil
 				r.decide(rollout.Event{Kind: rollout.Stop})
 			}
@@ -164,8 +165,9 @@ func (r *run) overallError() error {
 	return nil
 }
 
-// ready handles a graph node whose predecessors are all done. A node without changes is finished at
-// once. Any other node is skipped, queued, or passed to the state machine for rolling updates.
+// The method ready handles a graph node whose predecessors are all done. A node without changes is
+// finished at once. Any other node is skipped, queued, or passed to the state machine for rolling
+// updates.
 func (r *run) ready(n *graphNode) {
 	switch {
 	case n.turn == nil && n.item().Change.Action == resource.NoOp:

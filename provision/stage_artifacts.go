@@ -40,8 +40,8 @@ func (r *run) allStaged(complete bool) {
 	}
 }
 
-// staged is called when the transfer of the binaries for one rolling update has ended. If
-// stageFirst queued the transfer, the update keeps waiting until all such transfers have ended.
+// The method staged is called when the transfer of the binaries for one rolling update has ended.
+// If stageFirst queued the transfer, the update keeps waiting until all such transfers have ended.
 // Otherwise the update becomes ready, or is blocked if the transfer failed.
 func (r *run) staged(n *graphNode, o outcome) {
 	n.staging, n.stages = false, false
@@ -83,8 +83,8 @@ func (r *run) stage(n *graphNode) error {
 	return nil
 }
 
-// stages reports whether a rolling update installs binaries, which must be transferred to the host
-// before the update starts.
+// The function "stages" reports whether a rolling update installs binaries, which must be
+// transferred to the host before the update starts.
 func stages(n *graphNode) bool {
 	for _, item := range n.items {
 		if _, ok := item.Step.Resource.(resource.Artifact); ok && item.Change.Changes() {

@@ -27,7 +27,7 @@ type task struct {
 	started  bool              // a process was started and still needs its health check
 }
 
-// facts returns the facts of the task's host at plan time.
+// The method facts returns the facts of the task's host at plan time.
 func (t *task) facts() fact.Set { return t.executor.facts(t.item.Step.Host) }
 
 // label names a task in errors and on the screen: "create file:/etc/etcd.env".
@@ -79,7 +79,9 @@ func (t *task) perform(ctx context.Context) (fact.Record, error) {
 		ctx, cancel := t.withStepTimeout(ctx)
 		defer cancel()
 		record, err = apply(batch.With(ctx, t.batch), t)
-		if t.item.RevertsItself() { // leave the batch: this step now waits until all steps in its rollback session have finished, and they must not wait for it in the batch
+		if t.item.RevertsItself() {
+			// This step will now wait for the other steps in its rollback session. Leave the batch
+			// first, or those steps could wait for this step in the batch and deadlock.
 			t.batch.Leave()
 		}
 		return err
@@ -214,7 +216,8 @@ func (t *task) withStepTimeout(ctx context.Context) (context.Context, context.Ca
 	}
 	limit := t.executor.Fleet.Options.Deadlines.OfStep(t.item.Step.Resource.ID().Kind())
 	if kind := t.item.Step.Resource.ID().Kind(); kind == resource.KindArtifact || kind == resource.KindImage {
-		limit *= time.Duration(t.batch.Size()) // the files of a batch share one upload, so this file may have to wait for all the other files
+		// The files of a batch share one upload, so this file may have to wait for all the others.
+		limit *= time.Duration(t.batch.Size())
 	}
 	return ssh.WithTimeout(ctx, t.machine.Host.Name, t.label(), limit)
 }

@@ -167,8 +167,8 @@ func (t *task) transferSlot() (release func()) {
 // kilobytes, which is too fast to read.
 const transferInterval = 200 * time.Millisecond
 
-// transferProgress returns a function that reports a transfer's progress periodically and at the end. The
-// function is not safe for concurrent use.
+// transferProgress returns a function that reports a transfer's progress periodically and at the
+// end. The function is not safe for concurrent use.
 func (t *task) transferProgress(doing string) func(done, total int64) {
 	var last time.Time
 	return func(done, total int64) {

@@ -13,13 +13,14 @@ import (
 	"github.com/kinstall/kinstall/provision/internal/rollback"
 )
 
-// turn is the execution state of the rolling update of one member. A member is one instance of a
-// service, such as etcd on one host. Package rollout decides which stage of the update runs next.
-// The fields need no mutex, because the stages of one member never run concurrently.
+// The type turn is the execution state of the rolling update of one member. A member is one
+// instance of a service, such as etcd on one host. Package rollout decides which stage of the
+// update runs next. The fields need no mutex, because the stages of one member never run
+// concurrently.
 type turn struct {
 	node *graphNode
-	// changed lists the items applied so far. Their records are written to the host's state file
-	// only after the service passes its health check.
+	// The field changed lists the items applied so far. Their records are written to the host's
+	// state file only after the service passes its health check.
 	changed []changedItem
 	started bool         // the update has written the service's files and has begun to restart the service
 	before  processes    // the processes before the change
@@ -35,8 +36,8 @@ type changedItem struct {
 	record fact.Record
 }
 
-// member returns the item of the service that is updated. The other items of the update write that
-// service's files.
+// The method member returns the item of the service that is updated. The other items of the update
+// write that service's files.
 func (t *turn) member() plan.Item { return t.node.item() }
 
 func (r *run) reporter(item plan.Item) func(string) {
@@ -66,7 +67,9 @@ func (r *run) precheckAndDrain(t *turn) error {
 	if err == nil && r.ctx.Err() == nil {
 		why, err = "not changed", r.drainNode(t)
 	}
-	if err != nil && r.ctx.Err() == nil { // ignore errors after an interrupt: the rollout state machine already knows that the run is stopping
+	// Ignore errors after an interrupt, because the rollout state machine already knows that the
+	// run is stopping.
+	if err != nil && r.ctx.Err() == nil {
 		return fmt.Errorf("%s: %w", why, err)
 	}
 	return nil
@@ -149,7 +152,9 @@ func (r *run) waitHealthy(t *turn) error {
 // rollBack undoes a failed update of one service instance. It restores the previous files, restarts
 // the service and waits until the service is healthy.
 func (r *run) rollBack(t *turn) error {
-	defer r.undrain(t) // add the server back even if the rollback fails: a load balancer skips an unresponsive server automatically
+	// Add the server back to the load balancers even if the rollback fails. This is safe, because a
+	// load balancer skips an unresponsive server.
+	defer r.undrain(t)
 	e, member := r.executor, t.member()
 	report := r.reporter(member)
 	files := t.node.turnPlan.Kept
@@ -186,9 +191,9 @@ func (r *run) rollBack(t *turn) error {
 	return nil
 }
 
-// record writes the result of a rolling update to the host's state file, after the service has
-// passed its health check. It then deletes the backups of secret files, which no rollback needs any
-// more.
+// The method "record" writes the result of a rolling update to the host's state file, after the
+// service has passed its health check. It then deletes the backups of secret files, which no
+// rollback needs any more.
 func (r *run) record(t *turn) error {
 	m, err := r.executor.Fleet.Connect(r.work, t.member().Step.Host)
 	if err != nil {

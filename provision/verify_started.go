@@ -91,7 +91,7 @@ func (r *run) verifyStartedOnHost(items []plan.Item) (failed plan.Item, err erro
 	return plan.Item{}, nil
 }
 
-// fail changes the result of a finished step to Failed.
+// The method "fail" changes the result of a finished step to Failed.
 func (r *run) fail(item plan.Item, err error) {
 	if r.firstErr == nil {
 		r.firstErr = err

@@ -2,8 +2,8 @@
 // template is stored at its path on the host. Those under objects/ are Kubernetes objects.
 //
 // The files are Go templates, and every value is escaped. The functions quote, pod, env, unit,
-// line, sh and nginx escape a value for one file format. A value without one of them goes through
-// word, which rejects special characters. Rendering is deterministic.
+// line, sh and nginx escape a value for one file format. Any other value is passed to the function
+// "word", which rejects special characters. Rendering is deterministic.
 package templates
 
 import (
@@ -66,7 +66,8 @@ func escapers() []string {
 	return []string{"env", "envname", "line", "nginx", "pod", "quote", "sh", "unit", "word"}
 }
 
-// guard appends word to every pipeline that does not end in an escaper.
+// The function guard appends the template function "word" to every pipeline that does not end in an
+// escaping function.
 func guard(tree *parse.Tree, node parse.Node) {
 	switch n := node.(type) {
 	case *parse.ListNode:
@@ -87,7 +88,7 @@ func guard(tree *parse.Tree, node parse.Node) {
 		guard(tree, n.ElseList)
 	case *parse.ActionNode:
 		if len(n.Pipe.Decl) > 0 {
-			return // writes nothing
+			return // a variable declaration produces no output
 		}
 		last := n.Pipe.Cmds[len(n.Pipe.Cmds)-1]
 		if name, ok := last.Args[0].(*parse.IdentifierNode); ok && slices.Contains(escapers(), name.Ident) {
@@ -102,7 +103,8 @@ func guard(tree *parse.Tree, node parse.Node) {
 
 var wordForm = regexp.MustCompile(`^[A-Za-z0-9_./:@+,\[\]-]*$`)
 
-// word accepts only values that need no quoting in any format: numbers, addresses, names and paths.
+// The function word accepts only values that need no quoting in any format: numbers, addresses,
+// names and paths.
 func word(v any) (string, error) {
 	s := fmt.Sprint(v)
 	if !wordForm.MatchString(s) {
@@ -111,7 +113,7 @@ func word(v any) (string, error) {
 	return s, nil
 }
 
-// line accepts any value without a line break. The value must be the last on its line.
+// The function line accepts any value without a line break. The value must be the last on its line.
 func line(s string) (string, error) {
 	if err := oneLine(s); err != nil {
 		return "", err
@@ -136,7 +138,7 @@ func Names() []string {
 		return err
 	})
 	if err != nil {
-		panic(err) // an embedded tree can be walked
+		panic(err) // embedded files are always readable
 	}
 	return names
 }

@@ -58,8 +58,8 @@ func (s *Step) Size() int {
 // batchKey is the context key of a *Step.
 type batchKey struct{}
 
-// With returns a context that carries s. If s is nil, Together runs each job with that context
-// alone, outside any batch.
+// With returns a context that carries s. If s is nil, Together runs a job with that context
+// immediately, outside any batch.
 func With(ctx context.Context, s *Step) context.Context {
 	return context.WithValue(ctx, batchKey{}, s)
 }
@@ -76,8 +76,8 @@ func Of(ctx context.Context) *Step {
 type request struct {
 	index int
 	job   any
-	// serve runs the requests whose jobs have the same type as this request's job. It returns the
-	// other requests.
+	// The callback serve takes all waiting requests, and runs those whose job has the same type as
+	// this request's job. It returns the remaining requests.
 	serve func([]*request) []*request
 	done  chan error
 }

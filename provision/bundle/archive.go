@@ -17,8 +17,8 @@ import (
 )
 
 // Pack writes the files in dir to a tar archive and returns their names. To create an incremental
-// bundle, pass the directory of a previous bundle as the third parameter, earlier. Pack then omits
-// the files that have not changed since that bundle.
+// bundle, set the parameter "earlier" to the directory of a previous bundle. Pack then omits the
+// files that have not changed since that bundle.
 func Pack(ctx context.Context, store *release.Store, dir, earlier, archive string) (packed []string, err error) {
 	err = localfile.ReplaceBy(archive, 0o644, func(file io.Writer) error {
 		w := tar.NewWriter(file)

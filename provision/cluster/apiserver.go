@@ -62,7 +62,7 @@ func (i Instance) get(ctx context.Context, path string) (*http.Response, error) 
 	return response, nil
 }
 
-// ready implements Ready. Its error does not include the server's name.
+// The method ready implements Ready. Its error does not include the server's name.
 func (i Instance) ready(ctx context.Context, check func(context.Context, []*x509.Certificate) error) error {
 	response, err := i.get(ctx, "/readyz")
 	if err != nil {

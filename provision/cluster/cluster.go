@@ -40,8 +40,8 @@ const (
 	tryTimeout = 5 * time.Second
 )
 
-// refused reports whether a dial failed because nothing listens on the port. sshd forwards the
-// operating system's error only as text.
+// The function refused reports whether a dial failed because nothing listens on the port. sshd
+// forwards the operating system's error only as text.
 func refused(err error) bool {
 	var channel *gossh.OpenChannelError
 	var path *PathError

@@ -95,8 +95,8 @@ func (c *Client) Uncordon(ctx context.Context, name, why string) error {
 	})
 }
 
-// patchNode reads a node and patches it, retrying on a conflict. The caller chooses the error for a
-// node that does not exist, by passing that error (or nil) as the missing parameter.
+// patchNode reads a node and patches it, retrying on a conflict. If the node does not exist,
+// patchNode returns the error in the parameter "missing", which may be nil.
 func (c *Client) patchNode(ctx context.Context, what, name string, missing error, patch func(*corev1.Node) ([]byte, error)) error {
 	return retry(ctx, what, apierrors.IsForbidden, func(ctx context.Context) error {
 		var data []byte

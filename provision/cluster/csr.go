@@ -14,7 +14,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// decided reports whether a CSR has been approved or denied.
+// The function decided reports whether a CSR has been approved or denied.
 func decided(csr *certificatesv1.CertificateSigningRequest) bool {
 	return slices.ContainsFunc(csr.Status.Conditions, func(c certificatesv1.CertificateSigningRequestCondition) bool {
 		return c.Type == certificatesv1.CertificateApproved || c.Type == certificatesv1.CertificateDenied
@@ -68,7 +68,9 @@ func (c *Client) Decide(ctx context.Context, r resource.CertificateRequest, misf
 			return err
 		case string(csr.UID) != r.UID:
 			return nil
-		case decided(csr): // possibly by an earlier attempt of this call, whose response was lost
+		case decided(csr):
+			// An earlier attempt of this call may have approved or denied the CSR, and lost the
+			// response.
 			done = slices.ContainsFunc(csr.Status.Conditions, func(c certificatesv1.CertificateSigningRequestCondition) bool {
 				return c.Type == condition.Type && c.Reason == condition.Reason
 			})

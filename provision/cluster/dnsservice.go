@@ -16,7 +16,7 @@ import (
 
 const dnsServiceName = "kube-dns"
 
-// service returns a Service, or nil if it does not exist.
+// The method service returns a Service, or nil if it does not exist.
 func (c *Client) service(ctx context.Context, namespace, name string) (*corev1.Service, error) {
 	service := &corev1.Service{}
 	err := c.core.Get().Namespace(namespace).Resource("services").Name(name).Do(ctx).Into(service)
@@ -37,8 +37,9 @@ func (c *Client) dnsService(ctx context.Context, wanted []string) (fact.DNSServi
 	if service != nil {
 		found.Exists, found.Addresses = true, service.Spec.ClusterIPs
 	}
-	// The Service can stay if the addresses that both lists have are equal. An update can add or
-	// remove the second address, but changing an address requires a new Service.
+	// An update can add or remove a Service's second address, but changing an address requires a
+	// new Service. The Service can therefore stay if one list of addresses is a prefix of the
+	// other.
 	if n := min(len(wanted), len(found.Addresses)); n > 0 && slices.Equal(wanted[:n], found.Addresses[:n]) {
 		return found, nil
 	}

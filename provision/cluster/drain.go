@@ -59,7 +59,7 @@ func (e *DrainError) Hint() string {
 	return ""
 }
 
-// few joins the first five texts and counts the rest.
+// The function "few" joins the first five texts and counts the rest.
 func few(texts []string, separator string) string {
 	const most = 5
 	if len(texts) > most {
@@ -68,7 +68,7 @@ func few(texts []string, separator string) string {
 	return strings.Join(texts, separator)
 }
 
-// evictable reports whether a drain should evict a pod. A drain skips:
+// The function evictable reports whether a drain should evict a pod. A drain skips:
 //   - mirror pods, because the kubelet runs them from manifest files
 //   - DaemonSet pods, because they would be recreated on the cordoned node
 //   - pods that have already terminated
@@ -126,8 +126,8 @@ func (c *Client) evictedPods(ctx context.Context, node string, cordoned bool) ([
 	return found, c.findBudgets(ctx, pods, found)
 }
 
-// findBudgets sets the Budget field of each pod in the found slice whose eviction a
-// PodDisruptionBudget currently forbids.
+// findBudgets finds the pods that a PodDisruptionBudget currently protects from eviction. It stores
+// the name of the budget in the matching element of the slice "found".
 func (c *Client) findBudgets(ctx context.Context, pods []corev1.Pod, found []fact.NodePod) error {
 	list, err := c.dynamic.Resource(policyv1.SchemeGroupVersion.WithResource("poddisruptionbudgets")).List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -288,14 +288,15 @@ func (c *Client) evict(ctx context.Context, pod corev1.Pod) (waiting string, bud
 		return "", false, nil
 	case apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause):
 		return "its namespace is being deleted", false, nil
-	case apierrors.IsTooManyRequests(err), apierrors.IsForbidden(err): // Forbidden: the disruption budget can't be evaluated
+	case apierrors.IsTooManyRequests(err), apierrors.IsForbidden(err):
+		// The API server returns Forbidden if it can't evaluate the disruption budget.
 		return evictionRefusal(err), apierrors.HasStatusCause(err, policyv1.DisruptionBudgetCause), nil
 	}
 	return err.Error(), false, fmt.Errorf("evict %s/%s: %w", pod.Namespace, pod.Name, err)
 }
 
-// evictionRefusal returns the API server's reason for refusing an eviction. The disruption budget's message
-// is in the status details.
+// evictionRefusal returns the API server's reason for refusing an eviction. The disruption budget's
+// message is in the status details.
 func evictionRefusal(err error) string {
 	if cause, ok := apierrors.StatusCause(err, policyv1.DisruptionBudgetCause); ok && cause.Message != "" {
 		return lowerFirst(cause.Message)

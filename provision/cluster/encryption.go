@@ -32,7 +32,8 @@ const (
 	parallelRewrites = 8
 )
 
-// StoredObjects reports which keys the objects of a resource are encrypted with.
+// StoredObjects reports which keys encrypt the objects of an API resource, such as "secrets", in
+// etcd.
 func StoredObjects(ctx context.Context, members []Member, tlsConfig *tls.Config, name string) (fact.Stored, error) {
 	return VerifyStoredObjects(ctx, members, tlsConfig, name, func(string) ([]byte, error) { return nil, resource.ErrNoSecret })
 }
@@ -112,7 +113,7 @@ func storedPrefix(value []byte) string {
 	if !strings.HasPrefix(string(value[:min(len(value), len(fact.EncryptedPrefix))]), fact.EncryptedPrefix) {
 		return ""
 	}
-	const parts = 5 // k8s:enc:PROVIDER:VERSION:NAME:
+	const parts = 5 // the prefix has the form k8s:enc:PROVIDER:VERSION:NAME:
 	end := 0
 	for range parts {
 		next := strings.IndexByte(string(value[end:min(len(value), end+300)]), ':')

@@ -29,7 +29,7 @@ const maxLag = 1000
 
 // Member is an etcd member from the plan.
 type Member struct {
-	Name      string // as in --name
+	Name      string // the value of etcd's --name flag
 	ClientURL string // "https://10.27.53.32:2379"
 	Dial      DialFunc
 	// Moves is true if the member is being added to or removed from the cluster. Such a member may
@@ -141,12 +141,13 @@ type memberResponse struct {
 	name   string
 	err    error
 	status *pb.StatusResponse
-	// members is the member list, which may be outdated if there is no leader. Learners return no
-	// list.
+	// The field members is the member list, which may be outdated if there is no leader. Learners
+	// return no list.
 	members []fact.EtcdMember
 }
 
-// queryMembers queries all members concurrently over separate connections, because any of them may hang.
+// queryMembers queries all members concurrently over separate connections, because any of them may
+// hang.
 func queryMembers(ctx context.Context, members []Member, tlsConfig *tls.Config) []memberResponse {
 	views := make([]memberResponse, len(members))
 	panics.Each(len(members), func(i int) {
@@ -227,11 +228,12 @@ func queryMember(ctx context.Context, m Member, tlsConfig *tls.Config) memberRes
 // saves a separate request.
 var alarmText = regexp.MustCompile(`memberID:(\d+)\s+alarm:(\w+)`)
 
-// alarms returns the sorted alarms in a member's status, such as "NOSPACE on wudang".
+// The method alarms returns the sorted alarms in a member's status, such as "NOSPACE on wudang".
 func (v memberResponse) alarms(names map[uint64]string) []string {
 	var alarms []string
 	for _, text := range v.status.Errors {
-		if match := alarmText.FindStringSubmatch(text); match != nil { // skips "etcdserver: no leader"
+		// The list also has errors that are not alarms, such as "etcdserver: no leader".
+		if match := alarmText.FindStringSubmatch(text); match != nil {
 			id, _ := strconv.ParseUint(match[1], 10, 64)
 			alarms = append(alarms, match[2]+" on "+nameOf(names, id))
 		}

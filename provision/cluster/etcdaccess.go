@@ -62,7 +62,8 @@ func accessOf(ctx context.Context, auth pb.AuthClient) (fact.EtcdAccess, error) 
 		}
 		found.Roles[name] = nil
 		if name == resource.EtcdRootRole {
-			continue // etcd reports a permission for root that was never granted explicitly
+			// Skip the root role's permission, which is built into etcd and was never granted.
+			continue
 		}
 		for _, p := range role.Perm {
 			grant := fact.EtcdGrant{Mode: strings.ToLower(p.PermType.String()), Key: string(p.Key), End: string(p.RangeEnd)}

@@ -51,9 +51,10 @@ var podPath = []metav1.GroupResource{
 // failedWebhook matches the API server's error for a webhook that it could not call.
 var failedWebhook = regexp.MustCompile(`(?s)failed calling webhook "([^"]+)": (?:failed to call webhook: )?(.*)`)
 
-// admission finds broken webhooks that block new pods. It creates test pods as a dry run: one in
-// the default namespace, and one for each webhook, in a namespace that the webhook selects. A
-// webhook that denies the test pod is not broken, because a policy may reject the pod on purpose.
+// The method admission finds broken webhooks that block new pods. It creates test pods as a dry
+// run: one in the default namespace, and one for each webhook, in a namespace that the webhook
+// selects. A webhook that denies the test pod is not broken, because a policy may reject the pod on
+// purpose.
 func (h *healthCheck) admission(ctx context.Context) error {
 	webhooks, err := h.closedWebhooks(ctx)
 	if err != nil {
@@ -116,7 +117,7 @@ func isDenial(err error) bool {
 // namespace.
 func (h *healthCheck) closedWebhooks(ctx context.Context) ([]closedWebhook, error) {
 	var all []closedWebhook
-	namespaces := map[string]string{} // by selector
+	namespaces := map[string]string{} // caches one matching namespace for each selector
 	for _, kind := range []string{"MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"} {
 		configurations, err := listAs[webhookConfiguration](ctx, h.Client, admissionv1.SchemeGroupVersion.WithResource(strings.ToLower(kind)+"s"), "", metav1.ListOptions{})
 		if err != nil {

@@ -17,8 +17,8 @@ const (
 	controllerManager = "kube-controller-manager"
 	scheduler         = "kube-scheduler"
 
-	// takeover is how long a standby controller manager or scheduler may need to acquire an expired
-	// leader Lease.
+	// The constant takeover is how long a standby controller manager or scheduler may need to
+	// acquire an expired leader Lease.
 	takeover = 15 * time.Second
 	// reactionTime is how long a controller may take to notice new work.
 	reactionTime = time.Minute
@@ -61,7 +61,8 @@ type observedWorkload struct {
 	} `json:"status"`
 }
 
-// ignoredWorkloads finds a controller manager that holds its Lease but does not act.
+// ignoredWorkloads detects a stalled controller manager, even if it still holds its Lease. It looks
+// for a Deployment or ReplicaSet whose latest change has been ignored for longer than reactionTime.
 func (h *healthCheck) ignoredWorkloads(ctx context.Context) ([]fact.StalledController, error) {
 	for _, kind := range []string{"Deployment", "ReplicaSet"} {
 		workloads, err := listAs[observedWorkload](ctx, h.Client, appsv1.SchemeGroupVersion.WithResource(strings.ToLower(kind)+"s"), metav1.NamespaceAll,

@@ -24,9 +24,9 @@ const (
 	logLines    = 200
 	// watchRetry is the longest pause after which CoreDNS repeats a failed request.
 	watchRetry = time.Minute
-	// persistent is how long CoreDNS's requests must keep failing before kinstall reports a
-	// problem. Shorter failures are normal, because a starting API server may briefly reject valid
-	// tokens.
+	// The constant persistent is how long CoreDNS's requests must keep failing before kinstall
+	// reports a problem. Shorter failures are normal, because a starting API server may briefly
+	// reject valid tokens.
 	persistent = 10 * time.Second
 	// tokenRenewal is the age at which the kubelet replaces a pod's token.
 	tokenRenewal = 48 * time.Minute

@@ -102,7 +102,7 @@ func (h *healthCheck) sandboxFailures(ctx context.Context, pending []corev1.Pod)
 			s.last, s.message = e.LastTimestamp.Time, sandboxID.ReplaceAllString(e.Message, "")
 		}
 	}
-	newest := map[string]*stuckPod{} // by node
+	newest := map[string]*stuckPod{} // for each node, the pod that most recently began to fail
 	for i := range pending {
 		// Report a pod only after its second failure. A single failure is common while a node
 		// starts, and the kubelet retries within 15 seconds.

@@ -63,7 +63,9 @@ var essentialPermissions = []struct {
 
 // defaultRBAC finds default roles and bindings that were deleted or edited.
 func (h *healthCheck) defaultRBAC(ctx context.Context) error {
-	pinned := map[string]bool{} // by name
+	// An API server repairs default roles and bindings at startup. This map marks the names for
+	// which an annotation disables that repair.
+	pinned := map[string]bool{}
 	for _, want := range []struct {
 		kind, namespace string
 		names           []string
@@ -109,7 +111,7 @@ func (h *healthCheck) defaultRBAC(ctx context.Context) error {
 // systemServiceAccount is the user name prefix of ServiceAccounts in kube-system.
 const systemServiceAccount = "system:serviceaccount:kube-system:"
 
-// review asks the API server whether a user has a permission. The review is not stored.
+// The method review asks the API server whether a user has a permission. The review is not stored.
 func (c *Client) review(ctx context.Context, user string, p permission) (authorizationv1.SubjectAccessReviewStatus, error) {
 	resource, subresource, _ := strings.Cut(p.resource, "/")
 	review := authorizationv1.SubjectAccessReview{

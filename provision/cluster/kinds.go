@@ -18,9 +18,9 @@ import (
 // is not installed yet.
 var errNoKind = errors.New("the API server has no such kind")
 
-// kinds maps Kubernetes kinds, such as Deployment, to their API resources. It discovers each API
-// group only when the group is first needed, so an unavailable aggregated API does not affect the
-// other groups.
+// The type kinds maps Kubernetes kinds, such as Deployment, to their API resources. It discovers
+// each API group only when the group is first needed, so an unavailable aggregated API does not
+// affect the other groups.
 type kinds struct {
 	client rest.Interface
 
@@ -81,8 +81,8 @@ func (k *kinds) read(ctx context.Context, group schema.GroupVersion) ([]metav1.A
 	return list.APIResources, nil
 }
 
-// served finds an API version in which the server offers the given group and kind, and returns the
-// kind with that version. It returns errNoKind if there is no such version.
+// The method served finds an API version in which the server offers the given group and kind, and
+// returns the kind with that version. It returns errNoKind if there is no such version.
 func (k *kinds) served(ctx context.Context, kind schema.GroupVersionKind) (schema.GroupVersionKind, error) {
 	var group metav1.APIGroup
 	data, err := k.client.Get().AbsPath("/apis", kind.Group).SetHeader("Accept", "application/json").DoRaw(ctx)

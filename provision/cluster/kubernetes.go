@@ -135,8 +135,8 @@ func cloneTLS(config *tls.Config) *tls.Config {
 	return config.Clone()
 }
 
-// candidates is the list of API servers that a Client may connect to. Its dial method tries them in
-// order, starting with the server that last accepted a connection.
+// The type candidates is the list of API servers that a Client may connect to. Its dial method
+// tries them in order, starting with the server that last accepted a connection.
 type candidates struct {
 	servers []Server
 
@@ -174,8 +174,8 @@ func (c *candidates) dial(ctx context.Context, network, _ string) (net.Conn, err
 	return nil, errors.Join(errs...)
 }
 
-// transient reports whether a retry may succeed, because the API server or the connection to it is
-// temporarily unavailable.
+// The function transient reports whether a retry may succeed, because the API server or the
+// connection to it is temporarily unavailable.
 func transient(err error) bool {
 	if status := apierrors.APIStatus(nil); errors.As(err, &status) {
 		return apierrors.IsServerTimeout(err) || apierrors.IsTimeout(err) || apierrors.IsTooManyRequests(err) ||

@@ -62,9 +62,9 @@ func EtcdMembers(ctx context.Context, members []Member, tlsConfig *tls.Config) (
 }
 
 // moreCurrent reports whether the first member status is more up to date than the second. A member
-// that has a leader ranks above a member without one. Otherwise the higher revision wins. If only
-// one of the two members belongs to a cluster that was restored from a backup, this rule selects
-// that member.
+// that has a leader ranks above a member without one. Otherwise the higher revision wins. A restore
+// from a backup raises the revision, so a restored member ranks above a member that still has the
+// old data.
 func moreCurrent(a, b *pb.StatusResponse) bool {
 	if (a.Leader != 0) != (b.Leader != 0) {
 		return a.Leader != 0

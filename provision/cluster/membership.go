@@ -114,7 +114,7 @@ func changeList(ctx context.Context, members []Member, tlsConfig *tls.Config, c 
 	}
 }
 
-// isTemporary reports whether err is temporary.
+// isTemporary reports whether a failed change of the member list may succeed if it is retried.
 func isTemporary(err error) bool {
 	var later notYetError
 	switch {
@@ -128,8 +128,8 @@ func isTemporary(err error) bool {
 	})
 }
 
-// attempt verifies the member list and tries the change once. It returns the name of the leader
-// that it contacted, or "" if no leader responded.
+// The method attempt verifies the member list and tries the change once. It returns the name of the
+// leader that it contacted, or "" if no leader responded.
 func (c listChange) attempt(ctx context.Context, members []Member, tlsConfig *tls.Config) (through string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()

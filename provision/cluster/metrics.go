@@ -29,7 +29,7 @@ type metric struct {
 	value  float64
 }
 
-// metrics queries an API server for the named metrics.
+// The method metrics queries an API server for the named metrics.
 func (i Instance) metrics(ctx context.Context, names ...string) ([]metric, error) {
 	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
 	defer cancel()

@@ -21,7 +21,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// pressures are the node conditions that are false on a healthy node
+// The variable pressures lists the node conditions that are false on a healthy node
 // (https://kubernetes.io/docs/reference/node/node-status/#condition).
 var pressures = []corev1.NodeConditionType{corev1.NodeDiskPressure, corev1.NodeMemoryPressure, corev1.NodePIDPressure, corev1.NodeNetworkUnavailable}
 
@@ -58,7 +58,7 @@ func podCIDRs(node *corev1.Node) []string {
 	return node.Spec.PodCIDRs
 }
 
-// leases is the resource that holds kubelet heartbeats
+// The variable leases is the resource that holds kubelet heartbeats
 // (https://kubernetes.io/docs/concepts/architecture/leases/#node-heart-beats).
 var leases = schema.GroupVersionResource{Group: "coordination.k8s.io", Version: "v1", Resource: "leases"}
 
@@ -164,8 +164,9 @@ func mergePatch(node *corev1.Node, spec, labels, annotations map[string]any) ([]
 }
 
 // mergeTaints returns the complete list of taints that a node should have. It keeps each existing
-// taint, unless the stale parameter lists it for removal, or a wanted taint has the same key and
-// effect but another value. It then appends the wanted taints that are missing.
+// taint, with two exceptions: taints that are listed in the parameter "stale", and taints that
+// differ from a wanted taint only in their value. It then appends the wanted taints that are
+// missing.
 func mergeTaints(found []corev1.Taint, want []fact.Taint, stale []string) []corev1.Taint {
 	merged := []corev1.Taint{}
 	have := map[fact.Taint]bool{}

@@ -51,12 +51,12 @@ func decodeManifest(manifest []byte) (*unstructured.Unstructured, error) {
 // ErrMoved means that an object, or etcd's member list, has changed since the plan.
 var ErrMoved = errors.New("changed on the cluster since it was planned; plan again")
 
-// ApplyObject performs a server-side apply and takes over conflicting fields. It retries while a
-// newly started API server has not yet created the namespace, the API resource or the RBAC roles
-// that the request needs.
+// ApplyObject performs a server-side apply and takes over conflicting fields. A newly started API
+// server may not yet have the namespace, the API resource or the RBAC roles that the request needs.
+// ApplyObject then retries.
 //
-// The seen parameter is optional, and holds the object as the plan observed it. If the apply would
-// now change a field that the plan did not show, nothing is changed. The error then matches
+// The parameter "seen" is optional, and holds the object as the plan observed it. If the apply
+// would now change a field that the plan did not show, nothing is changed. The error then matches
 // ErrMoved and names the fields.
 func (c *Client) ApplyObject(ctx context.Context, object resource.Object, seen *fact.Object) error {
 	want, err := decodeManifest(object.Manifest)
@@ -139,8 +139,8 @@ func renameManager(ctx context.Context, endpoint dynamic.ResourceInterface, live
 	return endpoint.Patch(ctx, live.GetName(), types.MergePatchType, patch, metav1.PatchOptions{FieldManager: to})
 }
 
-// unplannedChanges describes the changes that an apply would make now but that the plan did not show. It
-// returns "" if there are none.
+// unplannedChanges describes the changes that an apply would make now but that the plan did not
+// show. It returns "" if there are none.
 func unplannedChanges(seen fact.Object, now comparison) string {
 	switch {
 	case now.live == nil && seen.Exists:

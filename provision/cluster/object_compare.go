@@ -62,10 +62,12 @@ type objectCheck struct {
 	want      *unstructured.Unstructured
 	manager   string
 	takenFrom string // the previous field manager, whose fields the apply takes over
-	// applied reports whether the wanted manifest is the one that the field manager applied last.
+	// The field applied reports whether the wanted manifest is the one that the field manager
+	// applied last.
 	applied func(live *unstructured.Unstructured) bool
-	// Two optional callbacks customize the comparison. Before the dry run, adjust may modify the
-	// wanted object based on the live object. After the dry run, finish may modify its result.
+	// Two optional callbacks customize the comparison. Before the dry run, "adjust" may modify the
+	// wanted object based on the live object. After the dry run, "finish" may modify the result of
+	// the dry run.
 	adjust func(live *unstructured.Unstructured)
 	finish func(planned *unstructured.Unstructured, again func(*unstructured.Unstructured) (*unstructured.Unstructured, error)) error
 	hide   redact.Set
@@ -82,8 +84,9 @@ func (c *Client) observeObject(ctx context.Context, manifest []byte, takenFrom s
 	}})
 }
 
-// check compares one object with the cluster. It returns an error only if the API is unreachable.
-// An error that concerns the object, such as an unavailable webhook, is reported in the result.
+// The method "check" compares one object with the cluster. It returns an error only if the API is
+// unreachable. An error that concerns the object, such as an unavailable webhook, is reported in
+// the result.
 func (c *Client) check(ctx context.Context, o objectCheck) (fact.Object, error) {
 	var found fact.Object
 	compared, err := c.compare(ctx, o, &found)
@@ -119,14 +122,14 @@ func (c *Client) check(ctx context.Context, o objectCheck) (fact.Object, error) 
 func shown(hide redact.Set, object map[string]any) string {
 	text, err := yaml.Marshal(hide.Object(object))
 	if err != nil {
-		panic(err) // it was decoded from JSON
+		panic(err) // unreachable: the value was decoded from JSON, so it can be encoded
 	}
 	return string(text)
 }
 
 func (c *Client) compare(ctx context.Context, o objectCheck, found *fact.Object) (comparison, error) {
 	_, namespaced, err := c.kinds.find(ctx, o.want.GroupVersionKind())
-	if errors.Is(err, errNoKind) { // its CRD is not installed yet
+	if errors.Is(err, errNoKind) { // the object's CRD is not installed yet
 		return comparison{}, nil
 	}
 	if err != nil {
@@ -169,9 +172,10 @@ func (c *Client) compare(ctx context.Context, o objectCheck, found *fact.Object)
 	return comparison{live, planned}, nil
 }
 
-// untouched reports whether applying an object again would certainly change nothing. This is true
-// if the object still has every wanted field, and other managers have written only metadata and
-// status. The caller can then skip the dry run, which is slow and fails while a webhook is down.
+// The function untouched reports whether applying an object again would certainly change nothing.
+// This is true if the object still has every wanted field, and other managers have written only
+// metadata and status. The caller can then skip the dry run, which is slow and fails while a
+// webhook is down.
 func untouched(live, want *unstructured.Unstructured, manager string) bool {
 	for _, owner := range live.GetManagedFields() {
 		var fields map[string]json.RawMessage
@@ -195,8 +199,8 @@ func untouched(live, want *unstructured.Unstructured, manager string) bool {
 	return true
 }
 
-// contains reports whether the live value includes every field of the wanted value. The values need
-// not be equal, because the server adds defaults and drops empty lists and maps.
+// The function "contains" reports whether the live value includes every field of the wanted value.
+// The values need not be equal, because the server adds defaults and drops empty lists and maps.
 func contains(live, want any) bool {
 	switch want := want.(type) {
 	case nil:
@@ -226,7 +230,7 @@ func contains(live, want any) bool {
 // not exist yet, the dry run uses the default namespace.
 func (c *Client) checkNew(ctx context.Context, want *unstructured.Unstructured) error {
 	endpoint, err := c.resourceFor(ctx, want.GroupVersionKind(), want.GetNamespace())
-	if err != nil || want.GetKind() == "CustomResourceDefinition" { // the dry run of a CRD is slow
+	if err != nil || want.GetKind() == "CustomResourceDefinition" { // don't check a CRD, because its dry run is slow
 		return err
 	}
 	_, err = dryRun(ctx, endpoint, want, FieldManager)
@@ -271,9 +275,9 @@ func classify(err error, found *fact.Object) {
 	found.Refused = few(slices.Compact(causes), "; ")
 }
 
-// differences returns the field paths at which two versions of an object differ. Each path maps to
-// a digest of the old and new value. The values themselves are not returned, because they may be
-// secret.
+// The function differences returns the field paths at which two versions of an object differ. Each
+// path maps to a digest of the old and new value. The values themselves are not returned, because
+// they may be secret.
 func differences(live, planned *unstructured.Unstructured) map[string]string {
 	live, planned = live.DeepCopy(), planned.DeepCopy()
 	reduce(live)
@@ -284,7 +288,7 @@ func differences(live, planned *unstructured.Unstructured) map[string]string {
 }
 
 // compareValues recursively compares two values at a field path, and adds each difference to the
-// found map.
+// map "found".
 func compareValues(path string, before, after any, found map[string]string) {
 	switch b := before.(type) {
 	case map[string]any:
@@ -310,7 +314,7 @@ func compareValues(path string, before, after any, found map[string]string) {
 	if !reflect.DeepEqual(before, after) {
 		text, err := json.Marshal([]any{before, after})
 		if err != nil {
-			panic(err) // it was decoded from JSON
+			panic(err) // unreachable: the value was decoded from JSON, so it can be encoded
 		}
 		found[strings.TrimPrefix(path, ".")] = resource.SHA256(text)
 	}

@@ -24,13 +24,13 @@ const (
 	// one workload usually crash for the same reason.
 	crashLines = 20
 	crashLogs  = 2
-	// settling is how long a pod must have been running before kinstall counts it as ready. A pod
-	// with an invalid configuration may report Ready for a moment before it exits.
+	// The constant "settling" is how long a pod must have been running before kinstall counts it as
+	// ready. A pod with an invalid configuration may report Ready for a moment before it exits.
 	settling = 5 * time.Second
 )
 
-// sandboxID matches the start of a runtime's sandbox error, up to the sandbox ID. That part has no
-// useful information, and the ID changes with every attempt.
+// sandboxID matches the start of a container runtime's sandbox error, up to the sandbox ID. That
+// part has no useful information, and the ID changes with every attempt.
 var sandboxID = regexp.MustCompile(`^.*"[0-9a-f]{64}"[^:]*: `)
 
 // Pods returns the pods of a workload ("NAMESPACE/APP", see fact.KindPods), sorted by node. It
@@ -135,7 +135,7 @@ func daemonSetNode(pod *corev1.Pod) string {
 	return ""
 }
 
-// warnings returns the latest warning event of each pod in a namespace.
+// The method warnings returns the latest warning event of each pod in a namespace.
 func (c *Client) warnings(ctx context.Context, namespace string) (map[string]string, error) {
 	list, err := c.events.Events(namespace).List(ctx, metav1.ListOptions{
 		FieldSelector: fields.Set{"involvedObject.kind": "Pod", "type": corev1.EventTypeWarning}.String(),
@@ -165,7 +165,8 @@ func (c *Client) lastLoggedError(ctx context.Context, pod *corev1.Pod) string {
 	running := slices.ContainsFunc(pod.Status.ContainerStatuses, func(s corev1.ContainerStatus) bool { return s.State.Running != nil })
 	log, err := c.pods.Pods(pod.Namespace).GetLogs(pod.Name, &corev1.PodLogOptions{Previous: running, TailLines: &lines}).DoRaw(ctx)
 	text := strings.TrimSpace(string(log))
-	if err != nil || text == "" || strings.HasPrefix(text, "unable to retrieve container logs") { // the kubelet's own error message
+	// If the kubelet can't find the log, it returns its own error message as the log text.
+	if err != nil || text == "" || strings.HasPrefix(text, "unable to retrieve container logs") {
 		return ""
 	}
 	complaints := fact.Complaints(strings.Split(text, "\n"))

@@ -25,8 +25,8 @@ type MayDelete func(id resource.ID, uid string) bool
 // changed since it was observed.
 //
 // If kinstall has already applied one of the chart's objects from a manifest, the ownership of its
-// fields is first transferred to Helm. The objects in the shared parameter are exempt from this
-// transfer.
+// fields is first transferred to Helm. The ownership does not change for objects in the parameter
+// "shared".
 func (c *Client) ApplyRelease(ctx context.Context, r *Release, shared []resource.Object, mayDelete MayDelete, report func(string)) (string, error) {
 	if r.Action == "" {
 		return r.Fingerprint, nil
@@ -92,9 +92,9 @@ func (c *Client) AwaitCRDs(ctx context.Context, crds []resource.ID) (versions []
 // imported.
 const HopelessFor = 10 * time.Second
 
-// controls returns the callbacks that Helm uses during an install, upgrade or uninstall. It also
-// returns a function that extends Helm's error with the state of the hook that Helm was waiting
-// for.
+// The method "controls" returns the callbacks that Helm uses during an install, upgrade or
+// uninstall. It also returns a function that extends Helm's error with the state of the hook that
+// Helm was waiting for.
 func (c *Client) controls(r *Release, mayDelete MayDelete, report func(string)) (helm.Controls, func(context.Context, error) error) {
 	var waiting string
 	var hopelessSince time.Time

@@ -88,7 +88,7 @@ func clusterScopedKinds(p *helm.Plan) func(*unstructured.Unstructured) bool {
 
 // locate returns the API version, kind, namespace and name of an object in the release. A
 // namespaced object that sets no namespace gets the release's namespace. If that is "default", the
-// namespace stays empty, because step IDs omit it.
+// namespace stays empty, because kinstall's step IDs omit the default namespace.
 func (r *Release) locate(o *unstructured.Unstructured, clusterScoped func(*unstructured.Unstructured) bool) resource.Object {
 	located := resource.Object{APIVersion: o.GetAPIVersion(), Kind: o.GetKind(), Namespace: o.GetNamespace(), Name: o.GetName()}
 	if located.Namespace == "" && r.namespace != "default" && !clusterScoped(o) {
@@ -115,7 +115,7 @@ func inNamespace(o *unstructured.Unstructured, namespace string) *unstructured.U
 func encode(object map[string]any) []byte {
 	text, err := json.Marshal(object)
 	if err != nil {
-		panic(err) // it was decoded from JSON
+		panic(err) // unreachable: the value was decoded from JSON, so it can be encoded
 	}
 	return text
 }
@@ -186,9 +186,9 @@ func (c *Client) ObserveRelease(ctx context.Context, chart *helm.Chart, apiVersi
 	return r, c.observeRemoved(ctx, r, p)
 }
 
-// scopes returns a function that reports whether an object is cluster-scoped. The function queries
-// the API server. If the server does not know the object's kind, the function falls back to
-// clusterScopedKinds.
+// The method scopes returns a function that reports whether an object is cluster-scoped. The
+// function queries the API server. If the server does not know the object's kind, the function
+// falls back to clusterScopedKinds.
 func (c *Client) scopes(ctx context.Context, p *helm.Plan) func(*unstructured.Unstructured) bool {
 	offline := clusterScopedKinds(p)
 	return func(o *unstructured.Unstructured) bool {
@@ -269,7 +269,7 @@ func acceptInjected(want, live *unstructured.Unstructured) map[string]any {
 				fields = found
 			}
 			for key, value := range want {
-				empty := value == nil || value == "" || value == "Cg==" // a newline in base64
+				empty := value == nil || value == "" || value == "Cg==" // "Cg==" is a newline in base64
 				switch {
 				case fields[key] == nil, key == "versions": // skip a CRD's schemas, which are large and have no injected fields
 				case key == "caBundle" && empty, key == "rules" && want["aggregationRule"] != nil:

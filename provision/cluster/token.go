@@ -34,7 +34,7 @@ func (t Token) GoString() string { return t.String() }
 // Bearer returns the credential for the API.
 func (t Token) Bearer() string { return t.id + "." + t.secret }
 
-// object returns the name of the token's Secret.
+// The method object returns the name of the token's Secret.
 func (t Token) object() string { return "bootstrap-token-" + t.id }
 
 // CreateToken creates a bootstrap token with which kubelets request their first certificate.
@@ -43,8 +43,8 @@ func (t Token) object() string { return "bootstrap-token-" + t.id }
 // creates the token disabled, and reads the creation timestamp that the server assigns. It then
 // sets the expiry time and enables the token.
 func (c *Client) CreateToken(ctx context.Context, lifetime time.Duration) (Token, error) {
-	// The ID has 6 alphanumeric characters and the secret 16. rand.Text provides five bits per
-	// character.
+	// The ID has 6 alphanumeric characters and the secret 16. Each character from rand.Text has
+	// five random bits.
 	token := Token{id: strings.ToLower(rand.Text()[:6]), secret: strings.ToLower(rand.Text()[:16])}
 	created := &corev1.Secret{}
 	err := retry(ctx, "create "+token.String(), apierrors.IsForbidden, func(ctx context.Context) error {
@@ -79,7 +79,9 @@ func (c *Client) CreateToken(ctx context.Context, lifetime time.Duration) (Token
 		_, err := c.secrets.Patch(ctx, token.object(), types.MergePatchType, patch, metav1.PatchOptions{FieldManager: FieldManager})
 		return err
 	})
-	if err != nil { // delete the token: it may be enabled, or have no expiry and so never be cleaned up
+	if err != nil {
+		// Delete the token. If the patch was applied, the token is enabled. If not, the token has
+		// no expiry time, so Kubernetes would never clean it up.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tryTimeout)
 		defer cancel()
 		return Token{}, errors.Join(err, c.DeleteToken(ctx, token))

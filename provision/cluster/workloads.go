@@ -88,7 +88,7 @@ func containsCertificates(text string, certificates []byte) bool {
 	return true
 }
 
-// BeforeAPIServers returns the pods that started before the most recently started API server. Their
+// BeforeAPIServers returns the pods that started before the latest start of any API server. Their
 // tokens may be signed with a key that no API server has any more.
 func (c *Client) BeforeAPIServers(ctx context.Context) (Outdated, error) {
 	list, err := c.pods.Pods(metav1.NamespaceSystem).List(ctx, metav1.ListOptions{LabelSelector: "component=kube-apiserver"})

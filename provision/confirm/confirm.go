@@ -207,8 +207,7 @@ if [ $((end - ${up%%%%.*})) -lt %d ]; then
 }
 
 // Confirm returns a script that confirms the session and prints the session's outcome, which
-// ParseAnswer parses. For each of the given files, the script also deletes the backup copy that the
-// Keep script made.
+// ParseAnswer parses. The script also deletes the backup copies of the given files; see Keep.
 func (s Session) Confirm(settled []string) string {
 	return fmt.Sprintf(`umask 077
 forget() { rm -f -- "../kept/files$1" "../kept/absent$1"; }
@@ -286,7 +285,7 @@ keep() {
 `, shell.Quote(Directory)) + calls("keep", files)
 }
 
-// calls returns a script that runs command once for each word.
+// The function "calls" returns a script that runs command once for each word.
 func calls(command string, words []string) string {
 	var b strings.Builder
 	for _, word := range words {

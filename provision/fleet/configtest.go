@@ -76,8 +76,8 @@ fi
 		shell.Quote(strings.Join(append([]string{string(w.Test)}, w.Path), " ")), exitRefused)
 }
 
-// parseTestFailure parses the output of a failed testScript: the program's exit code, the test's name and
-// the path.
+// parseTestFailure parses the output of a failed testScript: the program's exit code, the test's
+// name and the path.
 func parseTestFailure(exit *ssh.ExitError, stdout string) error {
 	code, rest, _ := strings.Cut(strings.TrimSuffix(stdout, "\n"), " ")
 	test, file, ok := strings.Cut(rest, " ")

@@ -73,9 +73,9 @@ func (f *Fleet) dial(ctx context.Context, m *Machine, fresh bool) error {
 // SSH returns the machine's connection, which may be closed. It is nil before the first dial.
 func (m *Machine) SSH() *ssh.Client { return m.client.Load() }
 
-// tunnel opens a TCP connection from the host to an address, through SSH. It restores a broken SSH
-// connection first, so callers may keep this method as a long-lived dial function. It needs no
-// lock.
+// The method tunnel opens a TCP connection from the host to an address, through SSH. It restores a
+// broken SSH connection first, so callers may keep this method as a long-lived dial function. It
+// needs no lock.
 func (m *Machine) tunnel(ctx context.Context, network, address string) (net.Conn, error) {
 	if err := m.fleet.dial(ctx, m, false); err != nil {
 		return nil, &cluster.PathError{Err: err}

@@ -68,9 +68,11 @@ type Fleet struct {
 	Options     Options
 	dialer      *ssh.Dialer
 
-	Machines map[string]*Machine // by host name; only Observe adds hosts, before any other code uses them
+	// Machines maps host names to machines. It needs no mutex: only Observe adds entries, and it
+	// does so before other code reads the map.
+	Machines map[string]*Machine
 
-	locks atomic.Pointer[lockSet] // nil while none are held
+	locks atomic.Pointer[lockSet] // nil while no locks are held
 
 	waiting slowHostTracker
 	parsing *semaphore.Weighted // limits concurrent parsing, which needs several times the output's size in memory
@@ -87,7 +89,7 @@ type Machine struct {
 
 	lock hostLock
 
-	dialling   *semaphore.Weighted // weight 1; held while dialing
+	dialling   *semaphore.Weighted // a mutex that is held while connecting to the host
 	failure    error               // error of the last dial
 	failedAt   time.Time
 	client     atomic.Pointer[ssh.Client]

@@ -188,7 +188,7 @@ func (f *Fleet) confirmLeftovers(ctx context.Context, taken map[string]*ssh.Lock
 	return group.Wait()
 }
 
-// hold records each host's lock or lock error, and starts keeping the locks alive.
+// The method "hold" records each host's lock or lock error, and starts keeping the locks alive.
 func (l *lockSet) hold(f *Fleet, names []string, taken map[string]*ssh.Lock, failed map[string]error) {
 	l.names = append(l.names, names...)
 	for _, name := range names {
@@ -200,8 +200,8 @@ func (l *lockSet) hold(f *Fleet, names []string, taken map[string]*ssh.Lock, fai
 	}
 }
 
-// quorum returns the control-plane and etcd hosts in inventory order, or nil if Options.Standalone
-// is set.
+// The method quorum returns the control-plane and etcd hosts in inventory order, or nil if
+// Options.Standalone is set.
 func (f *Fleet) quorum() []string {
 	if f.Options.Standalone {
 		return nil
@@ -225,7 +225,9 @@ func (f *Fleet) takeLocksInTime(ctx context.Context, names []string, claim ssh.C
 		if !errors.As(err, &locked) {
 			return taken, failed, err
 		}
-		if deadline.IsZero() { // start the timeout only after connecting
+		if deadline.IsZero() {
+			// Start the timeout after the first attempt, so that the time to connect does not
+			// count.
 			deadline = time.Now().Add(f.Options.LockTimeout)
 		}
 		left := time.Until(deadline)

@@ -76,7 +76,8 @@ func (l *hostLock) wait(ctx context.Context) (*ssh.Lock, error) {
 	}
 }
 
-// locked waits until a machine has both a live connection and its lock, and returns the lock.
+// The method locked waits until a machine has both a live connection and its lock, and returns the
+// lock.
 func (f *Fleet) locked(ctx context.Context, m *Machine) (*ssh.Lock, error) {
 	name := m.Host.Name
 	for {
@@ -151,7 +152,7 @@ func (f *Fleet) retake(ctx context.Context, claim ssh.Claim, m *Machine) (*ssh.L
 	}
 }
 
-// lose records a lock that was permanently lost or never acquired.
+// The method "lose" records a lock that was permanently lost or never acquired.
 func (l *lockSet) lose(err *LockLostError) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -166,9 +167,9 @@ func (l *lockSet) lose(err *LockLostError) {
 	}
 }
 
-// end registers a context's cancel function, to be called when any lock is lost. The context is
-// canceled before other code can see the loss, so code that checks the context never starts new
-// work after a loss.
+// The method "end" registers a context's cancel function, to be called when any lock is lost. The
+// context is canceled before other code can see the loss, so code that checks the context never
+// starts new work after a loss.
 func (l *lockSet) end(cancel context.CancelCauseFunc) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -189,7 +190,8 @@ func (f *Fleet) WhileLocked(ctx context.Context) (_ context.Context, stop func()
 	return ctx, func() { cancel(nil) }
 }
 
-// checkMajority returns an error unless a majority of the control-plane and etcd hosts is still locked.
+// checkMajority returns an error unless a majority of the control-plane and etcd hosts is still
+// locked.
 func (l *lockSet) checkMajority() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

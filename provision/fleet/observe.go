@@ -30,7 +30,7 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 		return observed, err
 	}
 	if p.Dismantles() {
-		return observed, nil // a reset needs no facts from the cluster
+		return observed, nil // the plan resets the hosts, which needs no facts from the cluster
 	}
 	if p.CheckPKI(observed) != nil {
 		return observed, nil // etcd and the API would reject kinstall's certificates
@@ -139,8 +139,9 @@ func (m *Machine) Ask(ctx context.Context, queries []fact.Query) (fact.Set, time
 	if err != nil {
 		return fact.Set{}, 0, fmt.Errorf("%s: observe: %w", m.Host.Name, err)
 	}
-	// The host read its clock at some moment between the start and the end of the command. Only the
-	// distance by which its time lies outside that interval counts as clock skew.
+	// The host read its clock at some moment between the start and the end of the command. A time
+	// within that interval means no clock skew. Otherwise the skew is the distance to the nearer
+	// end of the interval.
 	var skew time.Duration
 	switch now := facts.Host.Time; {
 	case now.After(after):

@@ -31,7 +31,8 @@ func ObservedRelease(observed plan.Observed, name string) *cluster.Release {
 	return release
 }
 
-// Chart returns the chart of a release (NAMESPACE/NAME), or nil if the inventory has no such release.
+// Chart returns the chart of a release (NAMESPACE/NAME), or nil if the inventory has no such
+// release.
 func (f *Fleet) Chart(ctx context.Context, release string) (*helm.Chart, error) {
 	i := slices.IndexFunc(f.Inventory.Addons, func(a *inventory.Addon) bool { return a.Chart != "" && plan.ReleaseOf(a).ID().Name() == release })
 	if i < 0 {

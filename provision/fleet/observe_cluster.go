@@ -166,7 +166,7 @@ func (f *Fleet) observeForUpgrade(ctx context.Context, facts fact.Set, queries [
 	}
 }
 
-// installed returns the hosts with a role on which kinstall already manages resources.
+// The method installed returns the hosts with a role on which kinstall already manages resources.
 func (f *Fleet) installed(role string, observed plan.Observed) []string {
 	var names []string
 	for _, host := range f.Inventory.With(role) {
@@ -178,8 +178,8 @@ func (f *Fleet) installed(role string, observed plan.Observed) []string {
 	return names
 }
 
-// members returns the hosts that may run an etcd member: installed hosts with the etcd role, and
-// hosts whose facts show that they were a member.
+// The method members returns the hosts that may run an etcd member: installed hosts with the etcd
+// role, and hosts whose facts show that they were a member.
 func (f *Fleet) members(observed plan.Observed) []string {
 	var names []string
 	for _, host := range f.Inventory.Hosts {

@@ -31,7 +31,7 @@ func observeWithHealth(ctx context.Context, client *cluster.Client, queries []fa
 	healthErr := group.Wait()
 	if i >= 0 && healthErr == nil {
 		if err != nil {
-			health.Unchecked = nil // these entries would repeat err
+			health.Unchecked = nil // these checks probably failed with err, which is returned anyway
 		}
 		facts.Put(queries[i].Key(), health)
 	}

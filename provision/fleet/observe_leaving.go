@@ -10,8 +10,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// addLeaving makes it possible to connect to hosts that were removed from the inventory, by adding
-// them to f.Machines. It combines the connection settings that an earlier apply recorded with the
+// addLeaving adds hosts that were removed from the inventory to f.Machines, so that kinstall can
+// connect to them. It combines the connection settings that an earlier apply recorded with the
 // inventory's shared credentials and bastion. Each host must present the host key that was
 // recorded.
 func (f *Fleet) addLeaving(leaving []plan.Departure) (names []string) {

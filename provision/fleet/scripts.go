@@ -39,7 +39,8 @@ const Attempts = 3
 // even in permissive mode.
 //
 // A killed script can't remove its temporary files. Their names include the lock's token (see
-// ssh.Lock.Fence), so the next run that writes to the directory removes those of earlier runs.
+// ssh.Lock.Fence), which differs for each run. The next run that writes to the directory can
+// therefore recognize the old files and remove them.
 //
 //go:embed header.sh
 var ScriptHeader string
@@ -48,8 +49,8 @@ var ScriptHeader string
 // majority of the control-plane and etcd hosts, so that no other apply can run. The script verifies
 // the host's lock again before it starts (see ssh.Lock.Fence).
 //
-// If the connection breaks, Change reconnects and queries the script's outcome. It sends the script
-// again if it never started.
+// If the connection breaks, Change reconnects and queries the script's outcome. If the script never
+// started, Change sends it again.
 //
 // If the lock was lost, nothing was done and the error is a *LockLostError. Other errors come from
 // ssh.Client.Run.
@@ -102,10 +103,11 @@ func (m *Machine) Change(ctx context.Context, command ssh.Command) (ssh.Result, 
 	}
 }
 
-// outcome recovers the result of a script after ssh.Client.Run was interrupted, for example by a
-// broken connection. It polls the host until the script has ended. If the result is unavailable, it
-// returns Run's original error (the unseen argument) and, if known, the script's state. When ctx is
-// done, it kills the script, so that the script can't overlap with later steps.
+// The method outcome recovers the result of a script after ssh.Client.Run was interrupted, for
+// example by a broken connection. It polls the host until the script has ended. If the result is
+// unavailable, it returns the original error from Run, which the caller passes as "unseen", and, if
+// known, the script's state. When ctx is done, it kills the script, so that the script can't
+// overlap with later steps.
 func (m *Machine) outcome(ctx context.Context, command ssh.Command, id string, unseen error) (_ ssh.Result, state string, _ error) {
 	ask := func(ctx context.Context, kill bool) (ssh.Result, error) {
 		lock, err := m.fleet.locked(ctx, m)

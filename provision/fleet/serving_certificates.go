@@ -12,7 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// requests lists kubelet serving CSRs, and approves or denies them.
+// The type "requests" lists kubelet serving CSRs, and approves or denies them.
 type requests interface {
 	ServingRequests(ctx context.Context) ([]resource.CertificateRequest, error)
 	Decide(ctx context.Context, r resource.CertificateRequest, misfits []string) (done bool, err error)

@@ -42,8 +42,8 @@ func (w *slowHostTracker) begin(host, doing string) (done func()) {
 // maxNamedHosts is how many hosts a notice names.
 const maxNamedHosts = 5
 
-// slow describes the operations that have been running for at least the given duration. It returns
-// "" if there are none.
+// The method slow describes the operations that have been running for at least the given duration.
+// It returns "" if there are none.
 func (w *slowHostTracker) slow(now time.Time, than time.Duration) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()

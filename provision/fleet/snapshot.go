@@ -25,7 +25,7 @@ type Snapshot struct {
 	// Taken is the modification time of a database that was read from disk. It is zero for a
 	// snapshot from a running member.
 	Taken time.Time
-	Seen  int64 // see archive.Header.Seen
+	Seen  int64 // highest revision that clients may have seen; see archive.Header.Seen
 }
 
 // Snapshot takes a snapshot of etcd without changing any host. The string argument selects the etcd
@@ -70,10 +70,10 @@ etcdutl version | sed -n 's/^etcdutl version: //p'
 timeout 60 etcdutl snapshot status %[1]s -w fields 2>/dev/null | sed -n 's/^"Revision" : //p' || true
 `
 
-// database copies etcd's database file from the given directory on a host. It is the fallback for
-// an etcd member that does not answer. Copying the file is safe as long as the member has no
-// quorum, because the member then writes nothing. To be sure, a checksum after the copy verifies
-// that the file did not change.
+// The method database copies etcd's database file from the given directory on a host. It is the
+// fallback for an etcd member that does not answer. Copying the file is safe as long as the member
+// has no quorum, because the member then writes nothing. To be sure, a checksum after the copy
+// verifies that the file did not change.
 func (f *Fleet) database(ctx context.Context, host, member string) (*Snapshot, error) {
 	m, err := f.Connect(ctx, host)
 	if err != nil {

@@ -16,9 +16,9 @@ import (
 // revision of the data that it replaces. An undo must skip this many revisions, because clients may
 // have seen any of them.
 //
-// Most restores add only two plan.RevisionBump. An undo adds this limit plus one plan.RevisionBump,
-// but it starts from data that is at least one plan.RevisionBump older than the data it replaces.
-// An undo therefore also stays within the limit.
+// Most restores raise the revision by only 2 * plan.RevisionBump. An undo raises it by
+// maxRevisionBump + plan.RevisionBump, but starts from a revision that is at least
+// plan.RevisionBump below the current one. An undo therefore also stays within the limit.
 const maxRevisionBump = 10 * plan.RevisionBump
 
 // UndoError reports why a restore can't be undone.

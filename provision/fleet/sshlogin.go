@@ -26,9 +26,8 @@ const unusedPort = 1
 const limitsTimeout = 10 * time.Second
 
 // sshLogin checks that a host's sshd allows the port forwarding and the number of sessions that an
-// apply needs. It uses the existing connection. Only if sshd refuses something does it run a
-// script, to find the sshd setting that is responsible. A check without a clear result counts as
-// passed.
+// apply needs. It uses the existing connection. If sshd refuses something, sshLogin runs a script
+// to find the sshd setting that is responsible. A check without a clear result counts as passed.
 func (m *Machine) sshLogin(ctx context.Context, facts fact.Set) plan.SSHLogin {
 	client := m.SSH()
 	found := plan.SSHLogin{Address: client.Address(), User: client.User()}
@@ -52,7 +51,8 @@ func (m *Machine) sshLogin(ctx context.Context, facts fact.Set) plan.SSHLogin {
 	}
 	if len(found.Closed) > 0 || found.SessionsNeeded > 0 {
 		result, err := m.read(ctx, ssh.Command{Label: "read sshd's settings", Script: fmt.Sprintf(sshdSettings, shell.Quote(found.User)), Root: true})
-		if err == nil { // without the settings, the advice is more general
+		// Ignore an error, because the settings only make the advice for the user more specific.
+		if err == nil {
 			found.Settings = parseSettings(string(result.Stdout))
 		}
 	}

@@ -31,9 +31,9 @@ func (k *StateKeeper) Load(state fact.State) {
 	k.state.Resources = maps.Clone(state.Resources) // leave the observed facts unchanged
 }
 
-// claim stores the cluster name and the host name in the state, to identify the machine. If
-// kinstall manages no resources on the machine, the host name is cleared, so that the machine can
-// be reused under another name.
+// The method claim stores the cluster name and the host name in the state, to identify the machine.
+// If kinstall manages no resources on the machine, the host name is cleared, so that the machine
+// can be reused under another name.
 func (k *StateKeeper) claim(cluster, host string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -57,7 +57,7 @@ func (k *StateKeeper) set(id resource.ID, record fact.Record) {
 	if old := k.state.Resources[string(id)]; old != nil && old.Equal(record) {
 		return
 	}
-	if k.state.Resources == nil { // nothing was loaded
+	if k.state.Resources == nil { // Load was not called, or the host has no records
 		k.state.Resources = map[string]*fact.Record{}
 	}
 	k.state.Resources[string(id)] = &record
@@ -102,9 +102,9 @@ func (k *StateKeeper) take() []byte {
 	return k.state.Format()
 }
 
-// with returns a copy of the state that includes the given records, and leaves the state itself
-// unchanged. It also returns the state's modification count, which the caller later passes to
-// StateKeeper.recorded.
+// The method "with" returns a copy of the state that includes the given records, and leaves the
+// state itself unchanged. It also returns the state's modification count, which the caller later
+// passes to StateKeeper.recorded.
 func (k *StateKeeper) with(records map[resource.ID]fact.Record) (fact.State, int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -116,9 +116,9 @@ func (k *StateKeeper) with(records map[resource.ID]fact.Record) (fact.State, int
 	return next.state, k.changes
 }
 
-// recorded adds records to the state in memory, after a script has written them to the host. Pass
-// the records and the modification count from the earlier call of StateKeeper.with. If nothing else
-// has changed since that call, the state is marked as written.
+// The method recorded adds records to the state in memory, after a script has written them to the
+// host. Pass the records and the modification count from the earlier call of StateKeeper.with. If
+// nothing else has changed since that call, the state is marked as written.
 func (k *StateKeeper) recorded(records map[resource.ID]fact.Record, changes int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -168,8 +168,8 @@ func stateWrite(data []byte) FileWrite {
 		Content: data,
 		Own:     resource.Ownership{Mode: 0o600, Owner: "root", Group: "root"},
 		// The file's current digest need not be checked. No other run can have changed the file,
-		// because this process holds the lock. This process has either read the file, or the file
-		// is lost.
+		// because this process holds the lock. The state in memory was read from the file, unless
+		// the file was missing.
 		AnyBefore: true,
 	}
 }

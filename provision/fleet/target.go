@@ -8,10 +8,10 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// target returns the SSH connection settings for a host. Settings in the inventory take precedence
-// over the user's SSH configuration. To find the host's entry in that configuration, it uses the
-// host's SSH address from the inventory. Without an SSH address, it uses the host's name or its
-// cluster address.
+// The method target returns the SSH connection settings for a host. Settings in the inventory take
+// precedence over the user's SSH configuration. To find the host's entry in that configuration, it
+// uses the host's SSH address from the inventory. Without an SSH address, it uses the host's name
+// or its cluster address.
 func (f *Fleet) target(host inventory.Host) ssh.Target { return targetBy(f.Options.SSHConfig, host) }
 
 func targetBy(config *ssh.Config, host inventory.Host) ssh.Target {
@@ -71,8 +71,8 @@ func withoutNotes(t ssh.Target) ssh.Target {
 	return t
 }
 
-// pinned disables the known_hosts file if the settings include a host key fingerprint, because the
-// fingerprint is the more specific check.
+// The function pinned disables the known_hosts file if the settings include a host key fingerprint,
+// because the fingerprint is the more specific check.
 func pinned(t ssh.Target) ssh.Target {
 	if t.Fingerprint != "" {
 		t.KnownHosts = ""

@@ -43,7 +43,7 @@ func (m *Machine) download(ctx context.Context, path string, size int64, w io.Wr
 	}
 }
 
-// incoming limits the size of a download and the time between its writes.
+// The type incoming limits the size of a download and the time between its writes.
 type incoming struct {
 	w       io.Writer
 	left    int64

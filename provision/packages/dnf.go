@@ -7,8 +7,8 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// relabeledPaths lists the paths that must be relabeled after the SELinux container policy package is
-// installed.
+// relabeledPaths lists the paths that must be relabeled after the SELinux container policy package
+// is installed.
 var relabeledPaths = []string{"/usr/local/bin", "/opt/cni", "/etc/containerd", "/etc/docker", "/etc/kubernetes", "/usr/local/lib/kinstall"}
 
 // DNFScript returns a script that installs packages with dnf. dnf starts no services and removes no
@@ -84,8 +84,8 @@ var dnfCauses = []cause{
 		text: "the package $2 can't be set up: its $1 script fails", hint: "sudo dnf reinstall $2 shows why; fix that, and apply again"},
 }
 
-// unreadableRepository matches the name of an unreadable repository in dnf's output, with the reason on
-// the next line.
+// unreadableRepository matches the name of an unreadable repository in dnf's output, with the
+// reason on the next line.
 var unreadableRepository = regexp.MustCompile(`(?m)^Errors during downloading metadata for repository '([^']+)':\n +- (.*)`)
 
 // AlikeScript returns a script that gives the first directory the same SELinux contexts as the

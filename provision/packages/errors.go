@@ -32,8 +32,8 @@ const (
 	sourcesMark = "kinstall: sources"
 )
 
-// cause is a known package manager failure. In its text and hint, "$1" and "$2" are replaced by the
-// groups that the pattern captures.
+// The type cause is a known package manager failure. In its text and hint, "$1" and "$2" are
+// replaced by the groups that the pattern captures.
 type cause struct {
 	pattern    *regexp.Regexp
 	text, hint string

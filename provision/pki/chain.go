@@ -21,7 +21,9 @@ func (p *pair) read(path string, text []byte) error {
 	if err != nil {
 		return fail(err, recoverHint)
 	}
-	if p.signer != nil { // move the key's certificate to the front; without a local key, the file must list it first
+	if p.signer != nil {
+		// Move the certificate that matches the private key to the front. If the key is not local,
+		// the file must already list the CA's own certificate first.
 		i := max(0, slices.IndexFunc(certs, func(c *x509.Certificate) bool { return sameKey(c.PublicKey, p.signer.Public()) }))
 		certs = slices.Concat(certs[i:i+1], certs[:i], certs[i+1:])
 	}
@@ -60,8 +62,8 @@ func (p *pair) read(path string, text []byte) error {
 // chooses the shortest chain. Among chains of equal length, it prefers certificates that come
 // earlier in certs.
 //
-// The result top is the root. If no chain reaches a root, top is the last certificate of an
-// incomplete chain.
+// The second result is the root. If no chain reaches a root, the second result is the last
+// certificate of an incomplete chain.
 func chainToRoot(certs []*x509.Certificate) (chain []*x509.Certificate, top *x509.Certificate) {
 	ways := [][]*x509.Certificate{{certs[0]}}
 	seen := map[*x509.Certificate]bool{certs[0]: true}
@@ -93,15 +95,15 @@ func chainToRoot(certs []*x509.Certificate) (chain []*x509.Certificate, top *x50
 	return nil, broken
 }
 
-// isParentCA reports whether c signed another certificate in certs. Never trust a parent CA for
-// client authentication, even a reissued one: its other intermediate CAs could then issue client
-// certificates.
+// isParentCA reports whether c signed another certificate in certs. Such a parent CA, including a
+// reissued certificate of it, must not be trusted for client authentication. Otherwise its other
+// intermediate CAs could issue valid client certificates.
 func isParentCA(c *x509.Certificate, certs []*x509.Certificate) bool {
 	return slices.ContainsFunc(certs, func(other *x509.Certificate) bool { return !selfSigned(other) && signed(c, other, true) })
 }
 
-// signed reports whether the certificate c was signed by the CA in the first argument. If weakly is
-// true, it also accepts insecure signature algorithms such as SHA-1.
+// The function signed reports whether the certificate c was signed by the CA in the first argument.
+// If the parameter "weakly" is true, it also accepts insecure signature algorithms such as SHA-1.
 func signed(by, c *x509.Certificate, weakly bool) bool {
 	if !bytes.Equal(by.RawSubject, c.RawIssuer) || checkIsCA(by) != nil {
 		return false

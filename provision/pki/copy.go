@@ -33,8 +33,8 @@ type entry struct {
 	files map[string][]byte
 }
 
-// entries returns the CAs, key pairs and secrets as they are saved on disk. The map uses the same
-// names as keyset.Set.
+// The method entries returns the CAs, key pairs and secrets as they are saved on disk. The map uses
+// the same names as keyset.Set.
 func (s *Store) entries() map[string]entry {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

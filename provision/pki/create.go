@@ -237,7 +237,7 @@ func (s *Store) finishWrite() error {
 			staged = append(staged, filepath.Join(s.dir, e.Name()))
 		}
 	}
-	if len(staged) == 2 { // the private key and its certificate or public key
+	if len(staged) == 2 { // Store.write leaves two files: the private key and its public part
 		for _, l := range layouts {
 			for i, half := range staged {
 				if !sameFile(filepath.Join(s.dir, l.key), half) {

@@ -45,8 +45,9 @@ const workFactor = 18
 type cipher struct {
 	recipients []age.Recipient // empty if this run can't encrypt
 	identities []age.Identity
-	// identity is the content of an identity file that is not on disk yet, or nil. The file must be
-	// written before any key is encrypted for it, or a crash could leave that key unreadable.
+	// The field identity is the content of an identity file that is not on disk yet, or nil. The
+	// file must be written before any key is encrypted for it, or a crash could leave that key
+	// unreadable.
 	identity []byte
 }
 
@@ -171,7 +172,7 @@ func (c *cipher) decrypt(content []byte) ([]byte, error) {
 
 var errNoIdentity = errors.New("is encrypted with age, but no identity or passphrase is configured")
 
-// decrypted returns a key's plaintext, and whether its file is encrypted.
+// The method decrypted returns a key's plaintext, and whether its file is encrypted.
 func (s *Store) decrypted(path string, content []byte) (plain []byte, encrypted bool, err error) {
 	if !isEncrypted(content) {
 		return content, false, nil
@@ -191,9 +192,9 @@ func (s *Store) decrypted(path string, content []byte) (plain []byte, encrypted 
 	return plain, true, nil
 }
 
-// sealed returns the bytes to write to a private key's file: the encrypted key if encryption is
-// configured, and otherwise the plaintext. If the age identity is not on disk yet, sealed writes
-// the identity file first.
+// The method sealed returns the bytes to write to a private key's file: the encrypted key if
+// encryption is configured, and otherwise the plaintext. If the age identity is not on disk yet,
+// sealed writes the identity file first.
 func (s *Store) sealed(plain []byte) ([]byte, error) {
 	if s.options.Encryption == nil {
 		return plain, nil

@@ -173,7 +173,7 @@ func (s *Store) nextKey(p *pair) (*pair, error) {
 	return next, nil
 }
 
-// blocks returns all PEM blocks in text.
+// The function "blocks" returns all PEM blocks in text.
 func blocks(text []byte) []*pem.Block {
 	var all []*pem.Block
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {

@@ -13,7 +13,7 @@ import (
 )
 
 // A step in the inventory can have a secret that all its hosts share. The secret is stored next to
-// the CAs as step-NAME.key. In memory, it is a value of type pair with only the private key set.
+// the CAs as step-NAME.key. In memory, the secret is stored in the keyPEM field of a "pair" struct.
 const sharedKeySuffix = ".key"
 
 const sharedKeyLength = 32 // in bytes, before hex encoding

@@ -93,8 +93,8 @@ type pair struct {
 	vrrp      []byte // saved keepalived password; nil until the service account key is first rotated
 }
 
-// bytes returns the requested content of p, such as its certificate or its private key. It returns
-// nil if p has no such content.
+// The method bytes returns the requested content of p, such as its certificate or its private key.
+// It returns nil if p has no such content.
 func (p *pair) bytes(part resource.Part) []byte {
 	switch part {
 	case resource.PartPrivateKey, resource.PartShared:
@@ -293,8 +293,8 @@ func (s *Store) Certificate(name string) []byte {
 	return p.certificates()
 }
 
-// certificates returns the CA's own certificate in PEM, followed by any other trusted CAs. It
-// returns nil if p is not a CA.
+// The method certificates returns the CA's own certificate in PEM, followed by any other trusted
+// CAs. It returns nil if p is not a CA.
 func (p *pair) certificates() []byte {
 	if p.part != resource.PartCertificate {
 		return nil
@@ -302,8 +302,9 @@ func (p *pair) certificates() []byte {
 	return bytes.Clone(p.ordered())
 }
 
-// ordered returns p.publicPEM with p's own certificate or public key moved to the front. A CA with
-// an external signer needs no reordering, because its file must list its own certificate first.
+// The method ordered returns p.publicPEM with p's own certificate or public key moved to the front.
+// A CA with an external signer needs no reordering, because its file must list its own certificate
+// first.
 func (p *pair) ordered() []byte {
 	if p.signer == nil {
 		return p.publicPEM

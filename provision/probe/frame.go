@@ -16,7 +16,7 @@ var ErrIncomplete = errors.New("the host's answers are incomplete")
 // maxLabel limits the header line of an answer, in bytes.
 const maxLabel = 128
 
-// answer is the host's response to one query. If failed is set, text is the error message.
+// The type answer is the host's response to one query. If failed is set, text is the error message.
 type answer struct {
 	failed bool
 	text   []byte
@@ -72,7 +72,7 @@ func readFrames(output []byte) (map[string]answer, error) {
 	}
 }
 
-// number reads a count or length as printf %d writes it.
+// The function "number" reads a count or length as printf %d writes it.
 func number(word []byte) (int, error) {
 	if len(word) == 0 || len(word) > 12 || (len(word) > 1 && word[0] == '0') {
 		return 0, strconv.ErrSyntax

@@ -12,9 +12,9 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// units parses the output of systemctl show and stores each unit's state in set. The output has one
-// block of properties per unit, in the order of the queries. For an unhealthy unit, the stored
-// state includes the end of its log.
+// The method units parses the output of systemctl show and stores each unit's state in set. The
+// output has one block of properties per unit, in the order of the queries. For an unhealthy unit,
+// the stored state includes the end of its log.
 func (p *parser) units(set fact.Set, queries []fact.Query) {
 	const about = "units"
 	for i := range queries {
@@ -94,10 +94,10 @@ func parseUnit(block string, host fact.Host) (fact.Unit, error) {
 	return unit, nil
 }
 
-// started returns an ID, the start time and the age of a process. The argument began is the time
-// from boot to the start of the process. The ID includes the boot ID, so it is unique across
-// reboots. The start time is the host's current time minus the age, so an earlier change of the
-// host's clock does not distort it.
+// The function started returns an ID, the start time and the age of a process. The argument "began"
+// is the time from boot to the start of the process. The ID includes the boot ID, so it is unique
+// across reboots. The start time is the host's current time minus the age, so an earlier change of
+// the host's clock does not distort it.
 func started(host fact.Host, began time.Duration, word string) (id string, at time.Time, age time.Duration) {
 	age = max(host.Uptime-began, 0)
 	return host.BootID + "/" + word, host.Time.Add(-age), age
@@ -214,7 +214,7 @@ const (
 	logWidth = 500
 )
 
-// escapes matches terminal escape sequences (ECMA-48).
+// The variable escapes matches terminal escape sequences (ECMA-48).
 var escapes = regexp.MustCompile("\x1b\\[[0-9;?]*[ -/]*[@-~]")
 
 // logTail returns the last lines of a log, without unprintable characters.

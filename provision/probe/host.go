@@ -13,7 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
-// host parses the facts that are collected from every host.
+// The method host parses the facts that are collected from every host.
 func (p *parser) host() fact.Host {
 	host := fact.Host{
 		DiskFree: map[string]int64{}, DiskUsed: map[string]int{}, Listening: map[int]string{}, ListeningUDP: map[int]string{},

@@ -93,8 +93,8 @@ func parsePath(words []string) (fact.Path, bool) {
 // file in the earlier directory overrides the other.
 var sysctlDirectories = []string{"/etc/sysctl.d", "/run/sysctl.d", "/usr/local/lib/sysctl.d", "/usr/lib/sysctl.d"}
 
-// dotted swaps dots and slashes. It converts a kernel parameter's name to its path below /proc/sys,
-// and back.
+// The variable dotted swaps dots and slashes. It converts a kernel parameter's name to its path
+// below /proc/sys, and back.
 var dotted = strings.NewReplacer(".", "/", "/", ".")
 
 // parseSysctlFiles parses lines of "PATH:LINE" and returns the assignments in the order of

@@ -72,7 +72,7 @@ func Parse(output []byte, queries []fact.Query) (fact.Set, error) {
 		case fact.KindImage:
 			images = true
 		case fact.KindPath, fact.KindNeighbor, fact.KindPodView:
-			// answered by networkProbes
+			// networkProbes has already parsed the answers to these queries.
 		case fact.KindDockerImage:
 			p.put(set, q, about, strconv.Itoa(i), parseDockerImage)
 		default:
@@ -134,7 +134,7 @@ func (p *parser) add(err error) {
 	}
 }
 
-// shortened truncates text from a host and makes it safe for a terminal.
+// The function shortened truncates text from a host and makes it safe for a terminal.
 func shortened(text string) string {
 	if len(text) > maxMessage {
 		text = strings.ToValidUTF8(text[:maxMessage], "") + "…"
@@ -375,7 +375,7 @@ func parseSwitch(text []byte) (any, error) {
 		name, _ := row[0].(string)
 		port := fact.SwitchPort{}
 		port.Type, _ = row[1].(string)
-		port.Error, _ = row[3].(string) // an empty set if there is no error
+		port.Error, _ = row[3].(string) // without an error, the column holds an empty set, not a string
 		if options, ok := row[2].([]any); ok && len(options) == 2 {
 			pairs, _ := options[1].([]any)
 			for _, pair := range pairs {
@@ -397,8 +397,8 @@ func parseSwitch(text []byte) (any, error) {
 	return found, nil
 }
 
-// packages parses lines "NAME STATUS VERSION" from dpkg-query or rpm. A package has one line per
-// architecture, or no line if dpkg does not know the package.
+// The method packages parses lines "NAME STATUS VERSION" from dpkg-query or rpm. A package has one
+// line per architecture, or no line if dpkg does not know the package.
 //
 // The host's distribution may split a queried package into several packages. The queried package
 // counts as installed only if all of them are installed.
@@ -439,7 +439,7 @@ func (p *parser) packages(set fact.Set, queries []fact.Query, host *fact.Host) {
 	}
 }
 
-// images reads `ctr images ls`: REF TYPE DIGEST SIZE PLATFORMS LABELS.
+// The method images reads `ctr images ls`: REF TYPE DIGEST SIZE PLATFORMS LABELS.
 func (p *parser) images(set fact.Set, queries []fact.Query) {
 	text, ok := p.take("images", "images")
 	if !ok {
@@ -482,15 +482,15 @@ func parseDockerImage(text []byte) (any, error) {
 	return nil, fmt.Errorf("unexpected answer %s", excerpt(text))
 }
 
-// route is one entry of the main routing table.
+// The type route is one entry of the main routing table.
 type route struct {
 	destination netip.Prefix
 	metric      int
 	fact.Route
 }
 
-// route finds the route for the query q and stores it in set. The map tables caches the parsed
-// routing table of each IP family between calls.
+// The method route finds the route for the query q and stores it in set. The map "tables" caches
+// the parsed routing table of each IP family between calls.
 func (p *parser) route(set fact.Set, q fact.Query, tables map[string][]route) {
 	about := "route " + q.Name
 	destination, metric, err := parseRouteName(q.Name)
@@ -566,7 +566,9 @@ func parseRoutes(text []byte, six bool) ([]route, error) {
 		for i := 1; i+1 < len(words); i++ {
 			switch value := words[i+1]; words[i] {
 			case "via":
-				if (value == "inet" || value == "inet6") && i+2 < len(words) { // a next hop of the other family
+				if (value == "inet" || value == "inet6") && i+2 < len(words) {
+					// The next hop is in the other IP family, so ip prints the family before the
+					// address.
 					value = words[i+2]
 				}
 				hops = append(hops, value)
@@ -628,7 +630,7 @@ func parseDestination(s string) (netip.Prefix, error) {
 	return prefix.Masked(), err
 }
 
-// lines splits text into lines. It returns nil for empty text.
+// The function "lines" splits text into lines. It returns nil for empty text.
 func lines(text []byte) []string {
 	if len(text) == 0 {
 		return nil

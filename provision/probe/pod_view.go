@@ -35,11 +35,12 @@ func podViewArguments(q fact.Query) ([]string, error) {
 // dnsQuestion returns a DNS query for the A records of a name (RFC 1035). It includes the length
 // prefix for TCP and is escaped for printf.
 func dnsQuestion(name string) string {
-	message := []byte{'k', 'i', 1, 0, 0, 1, 0, 0, 0, 0, 0, 0} // an ID, "recursion desired", one question
+	// The header has an ID, the flag "recursion desired", and a question count of 1.
+	message := []byte{'k', 'i', 1, 0, 0, 1, 0, 0, 0, 0, 0, 0}
 	for _, label := range strings.Split(name, ".") {
 		message = append(append(message, byte(len(label))), label...)
 	}
-	message = append(message, 0, 0, 1, 0, 1) // the root, type A, class IN
+	message = append(message, 0, 0, 1, 0, 1) // end the name, then add type A and class IN
 	var b strings.Builder
 	for _, c := range append([]byte{byte(len(message) >> 8), byte(len(message))}, message...) {
 		fmt.Fprintf(&b, `\%03o`, c)

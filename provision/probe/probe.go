@@ -36,7 +36,8 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// Functions is the start of every script. It is separate so that all hosts share one copy.
+// Functions holds the shell functions with which every probe script starts. It is separate so that
+// all hosts share one copy.
 //
 //go:embed probe.sh
 var Functions string
@@ -80,7 +81,9 @@ func script(queries []fact.Query, address, statePath, digestsPath string) (strin
 	if _, err := netip.ParseAddr(address); err != nil {
 		return "", fmt.Errorf("probe: address: %w", err)
 	}
-	files.Grow(96 * len(queries)) // most queries are for files, with lines at least this long
+	// Preallocate for the common case: most queries are for files, and each takes at least 96
+	// bytes.
+	files.Grow(96 * len(queries))
 	for i := range queries {
 		q, number := &queries[i], strconv.Itoa(i)
 		bad := func(why string) error { return fmt.Errorf("probe: %s %q: %s", q.Kind, q.Name, why) }
@@ -231,7 +234,7 @@ func script(queries []fact.Query, address, statePath, digestsPath string) (strin
 		}
 	}
 	var b strings.Builder
-	b.Grow(files.Len() + 2<<10) // enough for the other queries of most hosts
+	b.Grow(files.Len() + 2<<10) // 2 KiB is enough for the remaining queries of most hosts
 	b.WriteString("\n# The queries.\n")
 	for _, v := range []struct{ name, value string }{
 		{"address", address},
@@ -268,7 +271,7 @@ func script(queries []fact.Query, address, statePath, digestsPath string) (strin
 	return b.String(), nil
 }
 
-// list builds the value of a shell variable with one line per query.
+// The type "list" builds the value of a shell variable with one line per query.
 type list struct{ strings.Builder }
 
 func (l *list) add(words ...string) {

@@ -16,8 +16,8 @@ import (
 	"github.com/kinstall/kinstall/provision/localfile"
 )
 
-// cached returns the path in the cache of the download with the given digest. The cache directory
-// holds:
+// The method cached returns the path in the cache of the download with the given digest. The cache
+// directory holds:
 //   - sha256/HEX: downloads, named by digest (*.part while in progress)
 //   - stamps/HEX: for each hashed file, its digest and its metadata at that time
 //   - images/HEX: for each pulled image, the digest of its archive
@@ -133,7 +133,7 @@ func writeJSON(path string, value any) {
 	_ = localfile.Replace(path, data, 0o600)
 }
 
-// partial is an incomplete file in the cache.
+// The type partial is an incomplete file in the cache.
 type partial struct{ *os.File }
 
 // newPartial creates an empty temporary file for a download. It also removes temporary files that
@@ -149,7 +149,7 @@ func (s *Store) newPartial() (*partial, error) {
 			os.Remove(path)
 		}
 	}
-	f, err := os.CreateTemp(dir, "*.part") // 0600
+	f, err := os.CreateTemp(dir, "*.part") // CreateTemp sets the mode 0600
 	if err != nil {
 		return nil, err
 	}
@@ -178,7 +178,9 @@ func (s *Store) keep(p *partial, digest string) error {
 	if err := dir.Sync(); err != nil {
 		return err
 	}
-	if st, err := stampOf(path, p.File); err == nil { // unlike in HashFile, a recent write is no risk: only this process wrote the file
+	// Cache the digest although the file was just written. Unlike in HashFile, this is safe,
+	// because no other process writes to the file.
+	if st, err := stampOf(path, p.File); err == nil {
 		s.cacheDigest(st, digest)
 	}
 	return p.Close()

@@ -12,7 +12,7 @@ import (
 )
 
 // Copy fetches a file and stores it in dir, together with its checksum. The directory can then be
-// used as an artifact source or served as a mirror. The result missing is true if dir did not
+// used as an artifact source or served as a mirror. The result "missing" is true if dir did not
 // already have the file with that digest.
 func (s *Store) Copy(ctx context.Context, dir string, w Wanted, sha256 string, progress func(done, total int64)) (missing bool, err error) {
 	to := filepath.Join(dir, filepath.FromSlash(w.Location))

@@ -55,7 +55,7 @@ func (s *Store) Digest(ctx context.Context, w Wanted) (string, error) {
 	return digest, nil
 }
 
-// title names the file in errors: "kubelet 1.36.3".
+// The method title names the file in errors: "kubelet 1.36.3".
 func (w Wanted) title() string {
 	if w.Version == "" {
 		return w.Name
@@ -63,8 +63,8 @@ func (w Wanted) title() string {
 	return w.Name + " " + w.Version
 }
 
-// versions returns the versions in which the source directory has the file w, sorted as text. It
-// returns nil if the source is not a directory.
+// The method versions returns the versions in which the source directory has the file w, sorted as
+// text. It returns nil if the source is not a directory.
 func (s *Store) versions(w Wanted) []string {
 	if w.Version == "" || s.dir == "" || !strings.Contains(w.Location, w.Version) {
 		return nil
@@ -95,8 +95,8 @@ func noChecksum(name, location string) error {
 	}
 }
 
-// digestFromChecksumFile reads the digest from the source's checksum file. If there is none, the error satisfies
-// isMissing.
+// digestFromChecksumFile reads the digest from the source's checksum file. If there is none, the
+// error satisfies isMissing.
 func (s *Store) digestFromChecksumFile(ctx context.Context, w Wanted, at target) (string, error) {
 	location := w.ChecksumLocation
 	switch {
@@ -125,8 +125,8 @@ func (s *Store) digestFromChecksumFile(ctx context.Context, w Wanted, at target)
 	return digest, nil
 }
 
-// digestFromGitHub reads the digest of a release asset from GitHub's API, for projects that publish no
-// checksum file (https://docs.github.com/en/rest/releases/releases#get-a-release-by-tag-name).
+// digestFromGitHub reads the digest of a release asset from GitHub's API, for projects that publish
+// no checksum file (https://docs.github.com/en/rest/releases/releases#get-a-release-by-tag-name).
 func (s *Store) digestFromGitHub(ctx context.Context, w Wanted) (string, error) {
 	parts := strings.Split(w.Location, "/") // github.com/OWNER/PROJECT/releases/download/TAG/FILE
 	if len(parts) != 7 || parts[0] != "github.com" {

@@ -107,7 +107,8 @@ func (s *Store) get(ctx context.Context, from *url.URL) (body io.ReadCloser, tot
 	response, err := s.client.Do(request)
 	if err != nil {
 		cancel(nil)
-		var wrapped *url.Error // unwrap it, because its message includes the URL, which may contain a password
+		// Unwrap a *url.Error, because its message includes the URL, which may contain a password.
+		var wrapped *url.Error
 		if errors.As(err, &wrapped) {
 			err = wrapped.Err
 		}

@@ -87,8 +87,8 @@ func (s *Store) fetch(ctx context.Context, location string, at target, want stri
 	return s.cached(want), nil
 }
 
-// intact reports whether the cache has a file whose content matches digest. If the cached file is
-// corrupt, intact removes it.
+// The method intact reports whether the cache has a file whose content matches digest. If the
+// cached file is corrupt, intact removes it.
 func (s *Store) intact(ctx context.Context, digest string) bool {
 	path := s.cached(digest)
 	got, err := s.HashFile(ctx, path)

@@ -18,7 +18,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// archived is a cache record that maps a pulled image to the digest of its archive.
+// The type archived is a cache record that maps a pulled image to the digest of its archive.
 type archived struct {
 	Image  string `json:"image"` // REFERENCE@DIGEST
 	SHA256 string `json:"sha256"`

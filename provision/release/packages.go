@@ -27,8 +27,8 @@ func (s *Store) Packages(ctx context.Context, system string) (sha256 string, err
 }
 
 // AddPackages stores the archive with a system's OS packages in dir, together with its checksum.
-// The callback writes the archive's content. The result missing is true if dir did not already have
-// an identical archive.
+// The callback writes the archive's content. The result "missing" is true if dir did not already
+// have an identical archive.
 func (s *Store) AddPackages(ctx context.Context, dir, system string, write func(io.Writer) error) (missing bool, err error) {
 	file := filepath.Join(dir, PackagesLocation(system))
 	before, _ := s.HashFile(ctx, file) // "" if the file is missing

@@ -89,7 +89,7 @@ type Store struct {
 	pinned    map[string]string
 	transport *http.Transport
 	client    *http.Client
-	backoff   func(try int) time.Duration // delay after attempt 1, 2, …
+	backoff   func(try int) time.Duration // returns the delay after a failed attempt; try starts at 1
 	stall     time.Duration               // a transfer fails after this long without data
 	flights   singleflight.Group
 	images    map[string]Image
@@ -106,7 +106,7 @@ func New(c Config) (*Store, error) {
 		cacheDir: c.CacheDir,
 		pinned:   map[string]string{},
 		images:   c.Images,
-		backoff:  func(try int) time.Duration { return 500 * time.Millisecond << (2 * (try - 1)) }, // 0.5 s, 2 s
+		backoff:  func(try int) time.Duration { return 500 * time.Millisecond << (2 * (try - 1)) }, // 0.5 s, then 2 s
 		stall:    time.Minute,
 	}
 	if s.cacheDir == "" {
@@ -186,7 +186,7 @@ func (s *Store) setSource(source string) error {
 	return nil
 }
 
-// target is the local path or the URL from which a file is read.
+// The type target is the local path or the URL from which a file is read.
 type target struct {
 	path string
 	url  *url.URL
@@ -253,9 +253,9 @@ func (s *Store) fromRegistry(location string) (image Image, ok bool) {
 	return image, ok
 }
 
-// once runs the callback, unless a call with the same key is already running. In that case, it
-// waits for the running call and returns the same result. If the running call fails because its own
-// caller's context was canceled, the callback is run again.
+// The method "once" runs the callback, unless a call with the same key is already running. In that
+// case, it waits for the running call and returns the same result. If the running call fails
+// because its own caller's context was canceled, the callback is run again.
 func (s *Store) once(ctx context.Context, key string, do func() (string, error)) (string, error) {
 	for {
 		running := s.flights.DoChan(key, func() (any, error) { return do() })

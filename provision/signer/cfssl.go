@@ -83,13 +83,13 @@ type signRequest struct {
 	Profile string `json:"profile,omitempty"`
 }
 
-// authenticated is cfssl's AuthenticatedRequest; both fields are Base64 in JSON.
+// The type authenticated is cfssl's AuthenticatedRequest; both fields are Base64 in JSON.
 type authenticated struct {
 	Token   []byte `json:"token"` // HMAC-SHA256 of Request
 	Request []byte `json:"request"`
 }
 
-// answer is the response envelope of cfssl's API.
+// The type answer is the response envelope of cfssl's API.
 type answer struct {
 	Success bool `json:"success"`
 	Result  struct {
@@ -152,8 +152,8 @@ func (c *cfssl) Sign(ctx context.Context, r Request) ([]byte, error) {
 	return []byte(found.Result.Certificate), nil
 }
 
-// status formats a response's status code with the standard text, because the server's text is
-// untrusted.
+// The function status formats a response's status code with the standard text, because the server's
+// text is untrusted.
 func status(r *http.Response) string {
 	return strings.TrimSpace(fmt.Sprintf("%d %s", r.StatusCode, http.StatusText(r.StatusCode)))
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// command runs a program for each certificate. The program reads a PEM CSR on standard input and
-// writes PEM certificates to standard output.
+// The type command runs a program for each certificate. The program reads a PEM CSR on standard
+// input and writes PEM certificates to standard output.
 type command struct {
 	argv    []string
 	dir     string // the inventory's directory; the program runs there, and relative paths start there
@@ -54,7 +54,8 @@ func (c *command) Sign(ctx context.Context, r Request) ([]byte, error) {
 	cmd.Stdout, cmd.Stderr = out, errs
 	err := cmd.Run()
 	if errors.Is(err, exec.ErrWaitDelay) {
-		err = nil // the program succeeded, but a child such as an agent keeps its output open
+		// The program succeeded, but a child process, such as an agent, kept the output pipe open.
+		err = nil
 	}
 	said := ""
 	if text := bytes.TrimSpace(errs.text); len(text) > 0 {
@@ -73,9 +74,9 @@ func (c *command) Sign(ctx context.Context, r Request) ([]byte, error) {
 	return out.text, nil
 }
 
-// limitedBuffer stores output up to a limit. When the limit is exceeded, it calls the function in
-// the field full, if set. It does not embed bytes.Buffer, because io.Copy would then call the
-// buffer's ReadFrom method and bypass the limit in Write.
+// limitedBuffer stores output up to a limit. When the limit is exceeded, it calls the callback
+// "full", if set. It does not embed bytes.Buffer, because io.Copy would then call the buffer's
+// ReadFrom method and bypass the limit in Write.
 type limitedBuffer struct {
 	text  []byte
 	limit int

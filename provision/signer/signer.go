@@ -53,7 +53,7 @@ func New(s *inventory.Signer) (Signer, error) {
 	return nil, fmt.Errorf("signer %q: there is no such kind", s.Kind)
 }
 
-// quoted returns the beginning of a response on one line.
+// The function quoted returns the beginning of a response on one line.
 func quoted(answer []byte) string {
 	if len(answer) == 0 {
 		return "nothing"

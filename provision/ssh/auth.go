@@ -13,7 +13,8 @@ import (
 	"golang.org/x/crypto/ssh/agent"
 )
 
-// An identity is an SSH login key. The field source names the file or agent that provided the key.
+// An identity is an SSH login key. The field "source" names the file or agent that provided the
+// key.
 type identity struct {
 	gossh.Signer
 	source string
@@ -23,9 +24,9 @@ func (i identity) String() string {
 	return fmt.Sprintf("%s %s (%s)", i.PublicKey().Type(), gossh.FingerprintSHA256(i.PublicKey()), i.source)
 }
 
-// identities returns a target's login keys in the order in which they are offered: first the key
-// files, then the remaining keys of the SSH agent. After authentication, close the returned
-// io.Closer to disconnect from the agent.
+// The function identities returns a target's login keys in the order in which they are offered:
+// first the key files, then the remaining keys of the SSH agent. After authentication, close the
+// returned io.Closer to disconnect from the agent.
 func identities(ctx context.Context, t *Target, agentSocket string) ([]identity, io.Closer, error) {
 	var closer io.Closer = nopCloser{}
 	var fromAgent []identity
@@ -115,7 +116,9 @@ func keyFile(file string, fromAgent []identity) (identity, error) {
 	var locked *gossh.PassphraseMissingError
 	if errors.As(err, &locked) {
 		public := locked.PublicKey
-		if public == nil { // the old PEM format has no unencrypted public key
+		if public == nil {
+			// A key in the old PEM format does not include its public key in plaintext, so read the
+			// .pub file.
 			beside, _ := os.ReadFile(path + ".pub")
 			public, _, _, _, _ = gossh.ParseAuthorizedKey(beside)
 		}

@@ -19,19 +19,20 @@ func (Password) String() string { return "(a password)" }
 // GoString implements fmt.GoStringer.
 func (Password) GoString() string { return "(a password)" }
 
-// become records whether sudo works on a host, and whether it requires a password.
+// The type "become" records whether sudo works on a host, and whether it requires a password.
 type become struct {
 	given Password
 
 	asking *semaphore.Weighted // a mutex that guards the fields below; held while sudo is tested
 	asked  bool
-	// password is true if sudo requires a password and has accepted the user's password.
+	// The field "password" is true if sudo requires a password and has accepted the user's
+	// password.
 	password bool
 	err      error // why sudo failed
 
-	// known caches whether sudo requires a password, by host and user. All clients of a Dialer
-	// share the cache. Without it, each new connection would test sudo again, which triples the
-	// time to connect if sudo is slow.
+	// The field known caches whether sudo requires a password, by host and user. All clients of a
+	// Dialer share the cache. Without it, each new connection would test sudo again, which triples
+	// the time to connect if sudo is slow.
 	known *sync.Map
 	host  string
 }

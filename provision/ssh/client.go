@@ -37,20 +37,21 @@ type Client struct {
 	net     *transport
 	hostKey string // fingerprint; set before Dial returns
 
-	// sessions limits the number of concurrent SSH sessions. Commands, uploads and locks share the
-	// limit, because each of them counts toward sshd's MaxSessions.
+	// The field sessions limits the number of concurrent SSH sessions. Commands, uploads and locks
+	// share the limit, because each of them counts toward sshd's MaxSessions.
 	sessions *semaphore.Weighted
 	become   become
-	// prohibited is the error of the most recent tunnel that sshd's configuration forbade, or nil.
+	// The field prohibited is the error of the most recent tunnel that sshd's configuration
+	// forbade, or nil.
 	prohibited atomic.Pointer[ConnError]
-	// staging is this connection's upload directory on the host, or "" until it is needed. It is
-	// guarded by the semaphore Client.making. Unlike a mutex, a semaphore lets a context cancel the
-	// wait.
+	// The field staging is this connection's upload directory on the host, or "" until it is
+	// needed. It is guarded by the semaphore Client.making. Unlike a mutex, a semaphore lets a
+	// context cancel the wait.
 	staging string
 	earlier []string // upload directories that other connections left; guarded by Client.making
 	making  *semaphore.Weighted
-	// interrupted is true if the upload directory holds a partial file. Close then keeps the
-	// directory, so that a later upload can resume the file.
+	// The field interrupted is true if the upload directory holds a partial file. Close then keeps
+	// the directory, so that a later upload can resume the file.
 	interrupted atomic.Bool
 	// noSFTP means that sshd has no working SFTP subsystem.
 	noSFTP atomic.Bool
@@ -116,7 +117,7 @@ func (c *Client) Err() error {
 	}
 }
 
-// fail closes the connection and records the cause. Only the first cause is kept.
+// The method "fail" closes the connection and records the cause. Only the first cause is kept.
 func (c *Client) fail(cause error) {
 	c.failOnce.Do(func() {
 		c.doneCause = cause
@@ -127,7 +128,7 @@ func (c *Client) fail(cause error) {
 	})
 }
 
-// lost returns the error for an operation that a connection loss interrupted.
+// The method lost returns the error for an operation that a connection loss interrupted.
 func (c *Client) lost(op string) *ConnError {
 	cause := io.ErrUnexpectedEOF
 	// The operation may fail a moment before Client.fail records why the connection ended, so wait

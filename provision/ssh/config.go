@@ -89,9 +89,9 @@ var (
 )
 
 // read parses one configuration file. It rewrites Include and Match lines before package ssh_config
-// sees them, and handles those lines itself. For included files, that package does not report which
-// file has an error or which blocks match a host. For Match, it supports only conditions that are
-// equivalent to a Host line.
+// sees them, and handles those lines itself. The reason is that, for included files, ssh_config
+// does not report which file has an error or which blocks match a host. A Match line is supported
+// only if its condition is equivalent to a Host line.
 func (c *Config) read(path string, depth int) (*configFile, error) {
 	if depth > maxIncludes {
 		return nil, fmt.Errorf("%s: Include is nested more than %d levels deep", path, maxIncludes)
@@ -100,7 +100,9 @@ func (c *Config) read(path string, depth int) (*configFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	untaken := []string{""} // configBlock.unsupported for each block; block 0 precedes the first Host line
+	// This slice holds the value of configBlock.unsupported for each block. Block 0 is the text
+	// before the first Host line.
+	untaken := []string{""}
 	lines := strings.Split(string(content), "\n")
 	for i, line := range lines {
 		if badLine.MatchString(line) {
@@ -184,7 +186,7 @@ func matchPatterns(conditions string) (patterns string, ok bool) {
 	return "*", false
 }
 
-// names reports whether a block matches alias with a pattern other than "*".
+// The method "names" reports whether a block matches alias with a pattern other than "*".
 func (b configBlock) names(alias string) bool {
 	return slices.ContainsFunc(b.Patterns, func(p *ssh_config.Pattern) bool {
 		return strings.Trim(p.String(), "*") != "" && (&ssh_config.Host{Patterns: []*ssh_config.Pattern{p}}).Matches(alias)

@@ -179,8 +179,8 @@ type bastion struct {
 	failedAt time.Time
 }
 
-// stale reports whether b must be dialed again, because its connection has ended or its cached
-// error has expired.
+// The method stale reports whether b must be dialed again, because its connection has ended or its
+// cached error has expired.
 func (b *bastion) stale() bool {
 	select {
 	case <-b.ready:
@@ -296,7 +296,7 @@ func (d *Dialer) handshake(ctx context.Context, t *Target, via *Client, check fu
 
 	attempt, cancel := context.WithTimeout(ctx, t.timeout())
 	defer cancel()
-	// fail distinguishes the caller's cancellation from this attempt's timeout.
+	// The function "fail" distinguishes the caller's cancellation from this attempt's timeout.
 	fail := func(err error, doing string) error {
 		switch {
 		case ctx.Err() != nil:
@@ -323,7 +323,7 @@ func (d *Dialer) handshake(ctx context.Context, t *Target, via *Client, check fu
 
 	var keyErr error
 	verified := false
-	var once sync.Once // the callback runs again on rekeying
+	var once sync.Once // keep the first host key; HostKeyCallback runs again on rekeying
 	var hostKey string
 	config := &gossh.ClientConfig{
 		User:              t.User,

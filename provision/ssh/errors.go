@@ -84,7 +84,8 @@ func (e *AuthError) Hint() string {
 	return fmt.Sprintf("add one of the offered public keys to ~%s/.ssh/authorized_keys on the host, or set another key or user in the inventory", e.User)
 }
 
-// unsupportedConfigError extends an error's hint with the unsupported lines of the user's SSH configuration.
+// unsupportedConfigError extends an error's hint with the unsupported lines of the user's SSH
+// configuration.
 type unsupportedConfigError struct {
 	error
 	lines []string

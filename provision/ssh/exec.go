@@ -66,10 +66,10 @@ type Result struct {
 //   - the payload, which is the script's own standard input
 //
 // The script must be read without consuming any of the payload. The shell's read builtin consumes a
-// pipe byte by byte, so it stops right after the first line. That builtin is too slow for the script,
-// at one system call per byte. dd with iflag=fullblock (POSIX.1-2024; coreutils, busybox) therefore
-// reads exactly SIZE bytes. "head -c" is not an option, because some implementations read ahead
-// into the payload.
+// pipe byte by byte, so it stops right after the first line. That builtin is too slow for the
+// script, at one system call per byte. dd with iflag=fullblock (POSIX.1-2024; coreutils, busybox)
+// therefore reads exactly SIZE bytes. "head -c" is not an option, because some implementations read
+// ahead into the payload.
 //
 // MARK at the end of the script proves that the script is complete, so a partial script never runs.
 // bootstrap also prints MARK to standard output and standard error, to separate the script's output
@@ -274,8 +274,8 @@ func (c *Client) exitCode(waitErr error, label string) (int, error) {
 	return 0, &ConnError{Host: c.Host(), Op: label, Err: errors.New("the session ended without an exit status"), temporary: true}
 }
 
-// ended reports whether the connection is closed. It waits up to 100 ms, because an operation can
-// fail just before the client detects that the connection is lost.
+// The method ended reports whether the connection is closed. It waits up to 100 ms, because an
+// operation can fail just before the client detects that the connection is lost.
 func (c *Client) ended() bool {
 	timer := time.NewTimer(100 * time.Millisecond)
 	defer timer.Stop()

@@ -93,7 +93,7 @@ func algorithmsOf(keyType string) []string {
 // algorithms of the keys that it can accept.
 type verifier struct {
 	algorithms []string
-	// check is called for every key exchange, including rekeying.
+	// The field "check" is called for every key exchange, including rekeying.
 	check func(gossh.PublicKey) error
 	// retry is true if the server may have an acceptable key of another type after one key was
 	// rejected.
@@ -107,8 +107,8 @@ func (d *Dialer) verifier(t *Target) (*verifier, error) {
 	return d.known.verifier(t)
 }
 
-// pinned returns a verifier that accepts only the key with the target's fingerprint. A fingerprint
-// does not reveal the key type, so the verifier allows a retry with each type.
+// The function pinned returns a verifier that accepts only the key with the target's fingerprint. A
+// fingerprint does not reveal the key type, so the verifier allows a retry with each type.
 func pinned(t *Target) *verifier {
 	var others []string
 	return &verifier{
@@ -208,7 +208,8 @@ func probeKey() gossh.PublicKey {
 // inventory.
 func noAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4zero} }
 
-// lines returns the host keys and the CA keys that the known_hosts file lists for address.
+// The method "lines" returns the host keys and the CA keys that the known_hosts file lists for
+// address.
 func (f *hostsFile) lines(address string) (plain, caKeys []knownhosts.KnownKey) {
 	var e *knownhosts.KeyError
 	if errors.As(f.check(address, noAddr(), probeKey()), &e) {
@@ -255,8 +256,8 @@ func (k *knownHosts) verifier(t *Target) (*verifier, error) {
 	}, nil
 }
 
-// check verifies a host key against the current content of the known_hosts file at path. With trust
-// on first use, it adds the key of an unknown host to the file.
+// The method "check" verifies a host key against the current content of the known_hosts file at
+// path. With trust on first use, it adds the key of an unknown host to the file.
 func (k *knownHosts) check(t *Target, path string, key gossh.PublicKey) error {
 	// Hold the mutex from the lookup until the key is appended. Otherwise two concurrent
 	// connections could both find the host unknown, and each would add the key that it received.

@@ -20,7 +20,8 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// maxMissedHeartbeats is the number of missed heartbeats after which the host considers a lock's holder dead.
+// maxMissedHeartbeats is the number of missed heartbeats after which the host considers a lock's
+// holder dead.
 const maxMissedHeartbeats = 4
 
 // releaseTimeout limits the wait for a lock's remote process to exit.
@@ -37,7 +38,7 @@ type Lock struct {
 	path    string
 	token   string // from the Claim
 	client  *Client
-	discard atomic.Bool // see DiscardUploads
+	discard atomic.Bool // whether Release removes the upload directories; see DiscardUploads
 }
 
 // DiscardUploads sets whether Release removes all upload (staging) directories on the host,
@@ -183,9 +184,9 @@ const (
 )
 
 // Timeouts for taking a lock. holderTimeout is how long Retake waits for the lost connection's
-// remote process to exit. writersTimeout is how long Hold waits for running scripts to finish.
-// These are a previous holder's scripts, or the host's periodic repair job, which runs every minute
-// and can be slow on a busy host.
+// remote process to exit. writersTimeout is how long Hold waits for running scripts to finish. Such
+// a script belongs to a previous lock holder or to the host's periodic repair job, which runs every
+// minute and can be slow on a busy host.
 const (
 	holderTimeout  = 2 * time.Second
 	writersTimeout = 10 * time.Second

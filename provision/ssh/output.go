@@ -54,7 +54,7 @@ type output struct {
 }
 
 // newOutput returns a collector for standard output that keeps everything up to limit bytes. It
-// calls the function excess once if the limit is exceeded.
+// calls the callback "excess" once if the limit is exceeded.
 func newOutput(mark string, limit int, excess func(error)) *output {
 	if limit <= 0 {
 		limit = defaultMaxOutput
@@ -112,7 +112,7 @@ func (o *output) stop(err error) {
 	go o.excess(err)
 }
 
-// exceeded returns an error if the output has exceeded its limit, and otherwise nil.
+// The method exceeded returns an error if the output has exceeded its limit, and otherwise nil.
 func (o *output) exceeded() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()

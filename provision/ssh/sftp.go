@@ -41,8 +41,8 @@ const rootServerScript = `for server in /usr/lib/openssh/sftp-server /usr/libexe
 done
 `
 
-// session starts an SFTP client in a new SSH session and passes it to the callback. When ctx is
-// done, it closes the session and returns without waiting for the callback.
+// The method session starts an SFTP client in a new SSH session and passes it to the callback. When
+// ctx is done, it closes the session and returns without waiting for the callback.
 func (c sftpTransfer) session(ctx context.Context, label string, root bool, do func(*sftp.Client) error) error {
 	var server *request // nil selects sshd's SFTP subsystem
 	if root && c.target.User != "root" {
@@ -103,8 +103,8 @@ func (e serverError) Error() string { return clean.Text(e.error.Error()) }
 func (e serverError) Unwrap() error { return e.error }
 
 // startSFTP starts an SFTP server in the session and returns a client for it. It runs the command
-// in the argument server, or sshd's SFTP subsystem if that is nil. With the subsystem, any output
-// from a login script corrupts the protocol and causes an error.
+// in the argument "server". If that argument is nil, it requests sshd's SFTP subsystem. With the
+// subsystem, any output from a login script corrupts the protocol and causes an error.
 func startSFTP(session *gossh.Session, server *request) (*sftp.Client, error) {
 	defer time.AfterFunc(sessionTimeout, func() { session.Close() }).Stop()
 	stdin, err := session.StdinPipe()
@@ -170,7 +170,8 @@ func (c sftpTransfer) upload(ctx context.Context, label string, files []*outgoin
 		}
 		for i, f := range files {
 			if (opened || remote[i] != nil && !f.resumed) && client.Remove(f.Path) != nil {
-				c.interrupted.Store(true) // the session has ended, so the next upload resumes the file
+				// The partial file could not be removed, so let the next upload resume it.
+				c.interrupted.Store(true)
 			}
 		}
 		if !opened {

@@ -18,8 +18,8 @@ import (
 const stagingPrefix = "kinstall.upload-7c1e9b."
 
 const (
-	// StagingTemplate is the mktemp template for a directory that a later apply may remove. It is in
-	// /var/tmp, because /tmp is often a tmpfs that is too small for images.
+	// StagingTemplate is the mktemp template for a directory that a later apply may remove. It is
+	// in /var/tmp, because /tmp is often a tmpfs that is too small for images.
 	StagingTemplate = "/var/tmp/" + stagingPrefix + "XXXXXXXXXX"
 	// stagingPattern matches all staging directories.
 	stagingPattern = "/var/tmp/" + stagingPrefix + "??????????"

@@ -62,8 +62,8 @@ func (c streamTransfer) upload(ctx context.Context, label string, files []*outgo
 	return err
 }
 
-// source is a reader that concatenates the files to upload. It returns io.EOF early if a file is
-// shorter than its declared size, and fails when ctx is done.
+// The type source is a reader that concatenates the files to upload. It returns io.EOF early if a
+// file is shorter than its declared size, and fails when ctx is done.
 type source struct {
 	ctx   context.Context
 	size  int64       // total number of bytes to send

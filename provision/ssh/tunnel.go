@@ -41,8 +41,9 @@ func (c *Client) DialContext(ctx context.Context, network, addr string) (net.Con
 	return nil, fmt.Errorf("%s: %s: %w", c.Host(), op, err)
 }
 
-// tunnel wraps an SSH channel as a net.Conn. Channels have no deadlines, and closing one does not
-// unblock a Read until the peer responds. A net.Pipe in front of the channel solves both problems.
+// The type tunnel wraps an SSH channel as a net.Conn. Channels have no deadlines, and closing one
+// does not unblock a Read until the peer responds. A net.Pipe in front of the channel solves both
+// problems.
 type tunnel struct {
 	net.Conn // the near end of the pipe
 	remote   tunnelAddr

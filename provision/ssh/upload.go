@@ -19,7 +19,8 @@ type File struct {
 	Progress func(sent int64)
 }
 
-// fileTransfer moves files to and from a host. It is implemented by sftpTransfer and streamTransfer.
+// fileTransfer moves files to and from a host. It is implemented by sftpTransfer and
+// streamTransfer.
 type fileTransfer interface {
 	// upload writes the bytes of each file that the host does not have yet. If it fails for a
 	// reason other than an interruption, it removes the files from the host.
@@ -73,8 +74,8 @@ func (c *Client) Download(ctx context.Context, path string, offset int64, w io.W
 	return c.transfer(func(t fileTransfer) error { return t.download(ctx, "download "+path, path, offset, w) })
 }
 
-// outgoing is a file that is being uploaded. Its Read method returns the bytes that the host does
-// not have yet.
+// The type outgoing is a file that is being uploaded. Its Read method returns the bytes that the
+// host does not have yet.
 type outgoing struct {
 	File
 	resumed bool  // the host has a partial file from an earlier upload

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 )
 
-// faults are a Server's injected faults. They can change at any time.
+// The type faults holds a Server's injected faults. They can change at any time.
 type faults struct {
-	refuse       int  // dials still to refuse
+	refuse       int  // number of upcoming connections to refuse
 	silent       bool // accept connections, never answer
 	dropAfter    int  // bytes of output before the connection drops; -1 means never
 	dropArmed    bool
@@ -101,7 +101,7 @@ func (s *Server) DropConnections() {
 	}
 }
 
-// thawed blocks while the network is frozen.
+// The method thawed blocks while the network is frozen.
 func (s *Server) thawed() {
 	s.mu.Lock()
 	frozen := s.faults.frozen

@@ -104,8 +104,8 @@ func (s *Server) count(f func(*Counts)) {
 	f(&s.counts)
 }
 
-// session serves one session channel. It runs the callback as soon as the session no longer counts
-// toward MaxSessions.
+// The method session serves one session channel. It runs the callback as soon as the session no
+// longer counts toward MaxSessions.
 func (s *Server) session(c *conn, nc gossh.NewChannel, ended func()) {
 	channel, requests, err := nc.Accept()
 	if err != nil {
@@ -189,8 +189,8 @@ func (s *Server) session(c *conn, nc gossh.NewChannel, ended func()) {
 	}
 }
 
-// command prepares a command and returns two functions. The first runs the command and reports its
-// end to the client. The second sends the command a signal.
+// The method command prepares a command and returns two functions. The first runs the command and
+// reports its end to the client. The second sends the command a signal.
 func (s *Server) command(c *conn, channel gossh.Channel, line string) (run func(), kill func(syscall.Signal)) {
 	var stdout io.Writer = channel
 	s.mu.Lock()

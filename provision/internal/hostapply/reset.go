@@ -52,7 +52,9 @@ func ResetScript(originals []fact.Original, uninstall string) string {
 	}
 	absent := fact.Original.Absent
 	present := func(o fact.Original) bool { return !o.Absent() }
-	each(fact.OriginalUnit, absent, "stop") // also stops the units of an interrupted installation, which the state file does not list
+	// Stop the units that did not exist before kinstall. This includes the units of an interrupted
+	// installation, which the state file does not list.
+	each(fact.OriginalUnit, absent, "stop")
 	b.WriteString("rules\n")
 	each(fact.OriginalLink, absent, "unlink_interface")
 	if uninstall != "" {
@@ -71,7 +73,7 @@ func ResetScript(originals []fact.Original, uninstall string) string {
 	each(fact.OriginalDirectory, func(o fact.Original) bool { return o.Absent() || o.WasEmpty() }, "clear")
 	each(fact.OriginalDirectory, present, "own")
 	parents := slices.Clone(originals)
-	slices.SortFunc(parents, func(a, b fact.Original) int { return strings.Compare(b.Name, a.Name) }) // deepest first
+	slices.SortFunc(parents, func(a, b fact.Original) int { return strings.Compare(b.Name, a.Name) }) // children before their parents
 	for _, o := range parents {
 		if o.Absent() && (o.Kind == fact.OriginalParent || o.Kind == fact.OriginalDirectory) {
 			fmt.Fprintf(&b, "rmdir -- %s 2>/dev/null || true\n", shell.Quote(o.Name))

@@ -17,7 +17,8 @@ func SwapOff(ctx context.Context, t *Task, _ resource.SwapOff) (fact.Record, err
 		script = fmt.Sprintf("systemctl disable --now --quiet -- %s\n", shell.Join(services...)) + script
 	}
 	if len(t.Facts.Host.SwapUnits) > 0 {
-		script = "systemctl daemon-reload\n" + script // make systemd load the drop-in that disables the swap units (resource.SwapDropIn)
+		// Make systemd load the drop-in that disables the swap units (resource.SwapDropIn).
+		script = "systemctl daemon-reload\n" + script
 	}
 	if err := t.Machine.Script(ctx, t.Label, script); err != nil {
 		return fact.Record{}, err

@@ -29,7 +29,9 @@ func Backup(ctx context.Context, m *fleet.Machine, files []plan.KeptFile) error 
 	var b strings.Builder
 	b.WriteString(fleet.ScriptHeader)
 	for _, file := range files {
-		if !isBinary(file) { // don't check binaries for changes since the plan: hashing them is slow, and the plan also used their recorded digests
+		// Don't check whether a binary has changed since the plan, because hashing it is slow. The
+		// plan did not hash binaries either; it used their recorded digests.
+		if !isBinary(file) {
 			b.WriteString(fleet.GuardScript(file.Path, file.Found))
 		}
 	}

@@ -69,7 +69,9 @@ func RestartScript(unit, verb string, noBlock bool, read string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "systemctl enable --no-reload --quiet -- %s || exit\n%s", name, read)
 	if verb != "" {
-		if read == DaemonReload { // the unit is not new, so earlier failures may have hit systemd's start limit; reset that counter
+		if read == DaemonReload {
+			// The unit is not new, so earlier failures may have hit systemd's start limit. Reset
+			// the unit's start counter.
 			fmt.Fprintf(&b, "systemctl reset-failed -- %s 2>/dev/null || true\n", name)
 		}
 		fmt.Fprintf(&b, "if ! systemctl %s %s -- %s; then\n", block, verb, name)
