@@ -39,7 +39,7 @@ func addonBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "manifests", kind: listOf("paths and URLs", false, env.manifestSource),
-				doc:     "Files with objects in YAML or JSON, folders of such files, kustomizations, or `https://HOST/PATH@sha256:HEX`. They are applied in this order; Namespaces and CRDs come first.",
+				doc:     "Files with objects in YAML or JSON, folders of such files, kustomizations, or `https://HOST/PATH@sha256:HEX`. kinstall applies Namespaces and CRDs first, and then the other objects in the listed order.",
 				example: `["addons/metrics-server.yaml"]`},
 			{name: "chart", kind: written("path or URL", env.chartSource),
 				doc:     "A Helm chart: the `.tgz` that `helm pull` downloads, a folder, `https://HOST/PATH@sha256:HEX` or `oci://REGISTRY/CHART:VERSION@sha256:HEX`.",
@@ -51,23 +51,23 @@ func addonBlock() *block {
 				doc:     "Values for the chart, as in a `values.yaml`. They override those of `values_files`.",
 				example: `{ controller = { kind = "DaemonSet" } }`},
 			{name: "values_files", kind: pathList(),
-				doc:     "Files of values for the chart, as `helm install -f` takes them; later files override earlier ones.",
+				doc:     "Values files for the chart, as with `helm install -f`. Later files override earlier ones.",
 				example: `["addons/ingress-values.yaml"]`},
 			{name: "images", kind: list("images", taggedImage, false),
 				doc:     "Images that kinstall imports on all nodes, so that the nodes need no registry. `kinstall bundle` includes them.",
 				example: `["registry.k8s.io/metrics-server/metrics-server:v0.8.0"]`},
 			{name: "after", kind: list("names of add-ons", dnsLabel, false),
-				doc:     "Add-ons above this one whose pods must be ready before it is applied, for example those with the CRDs or webhooks that it needs.",
+				doc:     "Other add-ons whose pods must be ready before this add-on is applied, for example because they provide CRDs or webhooks. They must be defined earlier in the inventory.",
 				example: `["cert-manager"]`},
 			{name: "timeout", kind: duration(time.Second), fallback: `"5m"`,
-				doc:     "How long apply waits for the chart's hooks, and then for the add-on's pods. `-step-timeout` shortens it.",
+				doc:     "How long apply waits for the chart's hooks, and then for the add-on's pods. If you set a shorter `-step-timeout`, that limit applies instead.",
 				example: `"15m"`},
 		},
 	}
 }
 
-// addons validates the addon blocks. The attribute `after` may name only add-ons that are declared
-// earlier in the file, so add-ons can't wait for each other in a cycle.
+// The method addons validates the addon blocks. The attribute `after` may name only add-ons that
+// are declared earlier in the file, so add-ons can't wait for each other in a cycle.
 func (r *rules) addons() {
 	var above []string
 	for _, a := range r.inv.Addons {

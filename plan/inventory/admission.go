@@ -14,7 +14,7 @@ type Admission struct {
 	Enable, Disable []string
 	// ConfigFile is the local path of an AdmissionConfiguration, or "".
 	ConfigFile  string
-	PodSecurity *PodSecurity // nil: only the labels of namespaces apply
+	PodSecurity *PodSecurity // if nil, only the Pod Security labels of each namespace apply
 }
 
 // PodSecurity is the `pod_security` block. It sets the Pod Security Standards for namespaces
@@ -70,7 +70,7 @@ func podSecurityBlock() *block {
 	}
 }
 
-// admission checks that API servers know the admission plugins, and that none is both
+// The method admission checks that API servers know the admission plugins, and that none is both
 // enabled and disabled.
 func (r *rules) admission() {
 	a := &r.inv.Admission
@@ -102,7 +102,8 @@ const (
 	disablePlugins = "disable-admission-plugins"
 )
 
-// pluginList returns the plugins of the flag if it is set, and otherwise those of the block.
+// pluginList returns the plugins that the given flag lists in api_server.args. If that flag is not
+// set, it returns the given list from the admission block.
 func (r *rules) pluginList(flag string, block *[]string) pluginList {
 	args := &r.inv.APIServer.Args
 	if value, ok := (*args)[flag]; ok {
@@ -114,8 +115,8 @@ func (r *rules) pluginList(flag string, block *[]string) pluginList {
 	return pluginList{*block, func(i int) *hcl.Range { return r.subject(block, &r.inv.Admission, i) }}
 }
 
-// knownPlugins reports plugins that the inventory's Kubernetes version lacks, or that the grammar
-// allowed rejects.
+// knownPlugins reports an error for each listed plugin that does not exist in the inventory's
+// Kubernetes version, or that fails the given validator.
 func (r *rules) knownPlugins(list pluginList, allowed grammar) {
 	known, minor := admissionPlugins(), MinorOf(r.inv.Cluster.Version)
 	removed := func(name string) bool {
@@ -131,12 +132,12 @@ func (r *rules) knownPlugins(list pluginList, allowed grammar) {
 	for i, name := range list.names {
 		since, later := known[name]
 		switch f := allowed(name); {
-		case f != nil: // from a flag; the block's names were checked during decoding
+		case f != nil: // the name comes from a flag, because the decoder has already validated the names in the block
 			r.report(f.at(list.at(i)))
 		case slices.Contains(names, name):
 		case removed(name):
 			r.report(unknownChoice.at(list.at(i), "The admission plugin %s was removed in Kubernetes %s. The API server would not start.", name, removedPlugins[name]).advise("Leave it out."))
-		case CompareVersions(minor, releases()[0].minor) > 0: // this version's plugins are unknown
+		case CompareVersions(minor, releases()[0].minor) > 0: // accept the name, because kinstall has no plugin list for this newer version
 		case later:
 			r.report(unknownChoice.at(list.at(i), "The admission plugin %s requires Kubernetes %s or newer.", name, since).advise("Remove it until you upgrade."))
 		default:
@@ -149,7 +150,7 @@ func (r *rules) knownPlugins(list pluginList, allowed grammar) {
 	}
 }
 
-// removedPlugins maps plugins of admissionPlugins to the minor version that removed them.
+// removedPlugins maps each removed admission plugin to the Kubernetes version that removed it.
 var removedPlugins = map[string]string{"JobValidation": "1.37", "PodGroupWorkloadExists": "1.37"}
 
 // admissionPlugins maps each built-in plugin to the minor version that added it, or to "" if all

@@ -46,7 +46,7 @@ func artifactsBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "source", kind: artifactSource(), computed: "the official locations",
-				doc:     "A local directory, a file:// URL, or the https:// URL of a mirror. A mirror has the layout HOST/PATH, as `wget -x` of the official locations creates it.",
+				doc:     "A local directory, a file:// URL, or the https:// URL of a mirror. A mirror stores each file under the HOST/PATH of its official URL. `wget -x` creates this layout.",
 				example: `"https://mirror.example.com/kinstall"`},
 			{name: "ca_file", kind: filePath(), computed: "the system's CAs",
 				doc:     "CA certificates (PEM) that verify an https source.",
@@ -55,7 +55,7 @@ func artifactsBlock() *block {
 				doc:     "If `true`, each host downloads binaries itself instead of receiving them from your workstation over SSH. This helps if your connection is slow. If a host can't download a binary, kinstall uploads it. Images from registries always come through your workstation.",
 				example: "true"},
 			{name: "mirror_hosts", kind: list("host names", hostName, false),
-				doc:     "Hosts that receive each file once per apply and serve it to the other hosts over TLS, on port 10270. See [Large sites](../guides/air-gapped.md#large-sites).",
+				doc:     "Hosts that act as a download cache. They receive each file once per apply, and serve it to the other hosts over TLS on port 10270. See [Large sites](../guides/air-gapped.md#large-sites).",
 				example: `["shaolin"]`},
 			{name: "sha256", kind: textMap("map of digests", artifactName, digest),
 				doc:     "Pinned digests by artifact name: `kubelet`, `etcd`, `image/pause`, or `image/REFERENCE` for other images. They override the source's checksum files. An unknown name is an error.",
@@ -67,8 +67,8 @@ func artifactsBlock() *block {
 	}
 }
 
-// artifacts reports unknown names in artifacts.mirror_hosts and artifacts.sha256. Without this
-// check, the digest for a misspelled artifact name would be silently ignored.
+// The method artifacts reports unknown names in artifacts.mirror_hosts and artifacts.sha256.
+// Without this check, the digest for a misspelled artifact name would be silently ignored.
 func (r *rules) artifacts() {
 	a := &r.inv.Artifacts
 	if r.good(&a.MirrorHosts) {

@@ -84,7 +84,8 @@ func (d *decoder) completeAtRest(a *AtRest) {
 	a.KeyPlace = d.place(&a.KeyFile)
 }
 
-// atRest checks that exactly the attributes that the provider needs are set.
+// atRest checks that the encryption block sets the attributes that its provider needs, and none
+// that belong to another provider.
 func (r *rules) atRest() {
 	a := r.inv.AtRest
 	if a == nil || !r.good(&a.Provider, &a.Resources, &a.KeyFile, &a.Endpoint) {

@@ -10,7 +10,7 @@ import (
 // and service accounts.
 type Authentication struct {
 	// ConfigFile is the local path of an AuthenticationConfiguration. If it is "", the
-	// configuration is generated from OIDC.
+	// configuration is generated from the oidc blocks.
 	ConfigFile string
 	OIDC       []*OIDC // in file order; empty if ConfigFile is set
 	// TokenFile is a secret local file with static tokens, or "". It requires AllowStaticTokens.
@@ -21,9 +21,9 @@ type Authentication struct {
 // OIDC is an `oidc "NAME"` block: an identity provider whose ID tokens authenticate users.
 type OIDC struct {
 	Name                    string
-	IssuerURL, DiscoveryURL string // https; DiscoveryURL may be ""
+	IssuerURL, DiscoveryURL string // both are https URLs; DiscoveryURL may be ""
 	Audiences               []string
-	CAFile                  string // absolute local path; "": the system's CAs
+	CAFile                  string // absolute local path; if "", the system's CAs are used
 	UsernameClaim           string // default: sub
 	UsernamePrefix          *string
 	GroupsClaim             string  // "" means that groups are not read from tokens
@@ -127,8 +127,8 @@ func (d *decoder) completeAuthentication(a *Authentication) {
 	}
 }
 
-// authentication checks that API servers would accept the block, and that static tokens are
-// explicitly allowed.
+// The method authentication checks that API servers would accept the block, and that static tokens
+// are explicitly allowed.
 func (r *rules) authentication() {
 	a := r.inv.Authentication
 	if a == nil {
@@ -161,7 +161,7 @@ func (r *rules) authentication() {
 // maxProviders is how many JWT authenticators API servers allow.
 const maxProviders = 64
 
-// providers checks the oidc blocks. No two providers may share a URL.
+// The method providers checks the oidc blocks. No two providers may share a URL.
 func (r *rules) providers(all []*OIDC) {
 	urls := map[string]*OIDC{}
 	for _, o := range all {

@@ -32,7 +32,7 @@ type AuthorizationWebhook struct {
 	BeforeRBAC bool
 	// FailurePolicy is FailureNoOpinion or FailureDeny. It applies if the webhook does not respond.
 	FailurePolicy                           string
-	MatchConditions                         []string // CEL; the webhook is called only if all are true
+	MatchConditions                         []string // CEL expressions; the webhook is called only if all are true
 	Timeout, AuthorizedTTL, UnauthorizedTTL time.Duration
 }
 
@@ -82,7 +82,7 @@ func authorizationWebhookBlock() *block {
 				doc:     "Local kubeconfig with the webhook's address and credentials. On control-plane nodes only root can read the file, and kinstall never shows it. Embed certificates and keys; references by path don't work.",
 				example: `"secrets/policy.kubeconfig"`},
 			{name: "before_rbac", kind: boolean(), fallback: `false`,
-				doc:     "With `false`, the webhook is called for requests that RBAC does not allow, and can allow them. With `true`, it is called first and can deny requests that RBAC allows. So that its failure can't stop the cluster, it is then skipped for health endpoints, nodes, system:masters, service accounts in kube-system and control-plane components.",
+				doc:     "With `false`, the webhook is called for requests that RBAC does not allow, and can allow them. With `true`, it is called first and can deny requests that RBAC allows. In that mode, API servers skip the webhook for health endpoints, nodes, system:masters, control-plane components and service accounts in kube-system, so that a webhook failure can't stop the cluster.",
 				example: `true`},
 			{name: "failure_policy", kind: choice(FailureNoOpinion, FailureDeny), computed: "`\"Deny\"` with before_rbac, otherwise `\"NoOpinion\"`",
 				doc:     "The result if the webhook does not respond. `Deny` rejects the request. `NoOpinion` passes it to the next authorizer.",
@@ -96,7 +96,7 @@ func authorizationWebhookBlock() *block {
 				doc:     "How long to cache a response that allows a request.",
 				example: `"1m"`},
 			{name: "unauthorized_ttl", kind: duration(time.Second), fallback: `"30s"`,
-				doc:     "How long to cache any other response.",
+				doc:     "How long to cache a response that does not allow a request.",
 				example: `"10s"`},
 		},
 	}
@@ -150,7 +150,7 @@ const maxConditions = 60
 func (r *rules) matchConditions(w *AuthorizationWebhook) {
 	version := &r.inv.Cluster.Version
 	if len(w.MatchConditions) == 0 || !r.good(&w.MatchConditions, version) || *version == "" {
-		return // without Kubernetes the webhook is never called
+		return // an empty version means that there is no Kubernetes cluster to call the webhook
 	}
 	if len(w.MatchConditions) > maxConditions {
 		r.report(invalidAccess.at(r.subject(&w.MatchConditions, w, maxConditions), "There are %d conditions; at most %d are allowed.", len(w.MatchConditions), maxConditions))

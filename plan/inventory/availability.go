@@ -40,8 +40,9 @@ func (r *rules) singleEndpoint() {
 	h, at := r.hosts[i], r.subject(&c.Endpoint, c)
 	switch {
 	case r.inv.BalancesLocally():
-		// Don't warn about the default endpoint, even if it is spelled out as in the canonical form.
-		// Kubeconfigs have a context for each control-plane node, so users can switch to another node.
+		// Don't warn about the default endpoint, even if the inventory sets it explicitly, as the
+		// output of Resolved does. Kubeconfigs have a context for each control-plane node, so users
+		// can switch to another node.
 		if c.Endpoint != endpointAt(r.with(RoleMaster)[0].Address, APIPort) {
 			r.report(singlePoint.at(at, "If %s fails, users of the endpoint %q can't reach the API.", h.called(), c.Endpoint).
 				advise("Use your own load balancer, or a DNS name with the addresses of all control-plane nodes, and add it to cert_sans. Or remove endpoint, and use the kubeconfig's context of another control-plane node after a failure."))
@@ -78,8 +79,8 @@ func (r *rules) singleWorkloadNode() {
 	}
 }
 
-// only returns the host for which the given function returns true. It returns nil if there is no
-// such host, or more than one.
+// The method `only` returns the host for which the given function returns true. It returns nil if
+// there is no such host, or more than one.
 func (r *rules) only(matches func(Host) bool) *hostDecl {
 	i := slices.IndexFunc(r.inv.Hosts, matches)
 	if i < 0 || slices.ContainsFunc(r.inv.Hosts[i+1:], matches) {

@@ -43,8 +43,8 @@ func backupBlock() *block {
 	}
 }
 
-// backup warns if snapshots are off, and checks that the backup directory is separate from etcd's
-// data directory.
+// The method backup warns if snapshots are off, and checks that the backup directory is separate
+// from etcd's data directory.
 func (r *rules) backup() {
 	b, e := &r.inv.Backup, &r.inv.Etcd
 	if r.hostsUnknown || len(r.with(RoleEtcd)) == 0 {

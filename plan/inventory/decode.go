@@ -23,9 +23,10 @@ type decoder struct {
 	files map[string]*hcl.File
 	diags hcl.Diagnostics
 	now   time.Time // see Options.Now
-	// locked is the lock file, on which some default versions depend. It is nil if it is unreadable.
+	// The field locked holds the content of the lock file, or nil if that file is unreadable. Some
+	// default versions depend on the lock file.
 	locked *Lock
-	// givenUnknown is true if a variables file could not be read.
+	// givenUnknown is true if a variables file could not be read or parsed.
 	givenUnknown bool
 
 	// The keys of both maps are pointers to decoded struct fields. d.src holds the position at
@@ -56,8 +57,8 @@ type origin struct {
 	ctx  *hcl.EvalContext
 }
 
-// at returns the source range of the attribute's value. If map keys or list indices are given, it
-// returns the range of that nested element.
+// The method `at` returns the source range of the attribute's value. If map keys or list indices
+// are given, it returns the range of that nested element.
 func (o origin) at(path ...any) *hcl.Range {
 	rng := o.rng
 	if o.expr != nil {
@@ -111,7 +112,8 @@ func (d *decoder) report(problems ...*problem) {
 	}
 }
 
-// place returns a field's source position, such as "lab.hcl:12", or "" if the field is unset.
+// The method place returns a field's source position, such as "lab.hcl:12", or "" if the field is
+// unset.
 func (d *decoder) place(ptr any) string {
 	if o, ok := d.src[ptr]; ok {
 		return place(o.rng)
@@ -123,8 +125,8 @@ func place(rng hcl.Range) string {
 	return fmt.Sprintf("%s:%d", rng.Filename, rng.Start.Line)
 }
 
-// good reports whether no error has been reported for any of the given fields. Each argument is a
-// pointer to a decoded field.
+// The method good reports whether no error has been reported for any of the given fields. Each
+// argument is a pointer to a decoded field.
 func (d *decoder) good(ptrs ...any) bool {
 	return !slices.ContainsFunc(ptrs, func(ptr any) bool { return d.bad[ptr] })
 }
@@ -134,8 +136,8 @@ func (d *decoder) isSet(ptr any) bool {
 	return ok
 }
 
-// body decodes the attributes and nested blocks of one HCL block into the struct that target points
-// to.
+// The method body decodes the attributes and nested blocks of one HCL block into the struct that
+// target points to.
 func (d *decoder) body(b *block, body *hclsyntax.Body, header hcl.Range, target any, sc scope) {
 	misspelt := make(map[string]bool)
 	for _, name := range sourceOrder(body.Attributes) {
@@ -209,8 +211,8 @@ func unknownBlockIn(b *block, blk *hclsyntax.Block) *problem {
 	return p
 }
 
-// instead returns a hint for an attribute or block name that is not valid in b, or "" if there is
-// no hint.
+// The method `instead` returns a hint for an attribute or block name that is not valid in b, or ""
+// if there is no hint.
 func (b *block) instead(name string) string {
 	if say := otherName(name, b); say != "" {
 		return say
@@ -284,7 +286,7 @@ func startOf(filename string) hcl.Range {
 	return hcl.Range{Filename: filename, Start: hcl.InitialPos, End: hcl.InitialPos}
 }
 
-// labels checks that a block has the number of labels that its type requires.
+// The method labels checks that a block has the number of labels that its type requires.
 func (d *decoder) labels(n *block, blk *hclsyntax.Block) bool {
 	want := 0
 	if n.label != nil {
@@ -335,8 +337,8 @@ func (d *decoder) attribute(b *block, a attr, at *hclsyntax.Attribute, target an
 	d.store(a.kind, v, ptr)
 }
 
-// store converts v to the attribute type k, validates it, and writes it to the field that ptr
-// points to. If v is invalid, it reports the errors and marks the field in d.bad.
+// The method store converts v to the attribute type k, validates it, and writes it to the field
+// that ptr points to. If v is invalid, it reports the errors and marks the field in d.bad.
 func (d *decoder) store(k kind, v cty.Value, ptr any) {
 	o := d.src[ptr]
 	fail := func(f *problem) {
@@ -408,8 +410,8 @@ func mismatch(v cty.Value, want cty.Type) (key any, element cty.Value, ok bool) 
 	return nil, cty.NilVal, false
 }
 
-// defaults fills in each attribute that has a fixed default and that the inventory does not set. It
-// also processes nested blocks.
+// The method defaults fills in each attribute that has a fixed default and that the inventory does
+// not set. It also processes nested blocks.
 func (d *decoder) defaults(b *block, target any) {
 	for _, a := range b.attrs {
 		if a.fallback == "" || !b.has(a, target) {

@@ -39,8 +39,8 @@ type problem struct {
 	path []any
 }
 
-// at returns a problem of this class at the given source range, which may be nil. The formatted
-// text becomes the detail, and should say what was found and what was expected.
+// The method `at` returns a problem of this class at the given source range, which may be nil. The
+// formatted text becomes the detail, and should say what was found and what was expected.
 func (c *problemClass) at(subject *hcl.Range, format string, args ...any) *problem {
 	return &problem{Diagnostic: hcl.Diagnostic{
 		Severity: c.severity,
@@ -55,16 +55,16 @@ func problemf(c *problemClass, format string, args ...any) *problem {
 	return c.at(nil, format, args...)
 }
 
-// at returns a copy of the problem that points to the given source range.
+// The method `at` returns a copy of the problem that points to the given source range.
 func (p *problem) at(subject *hcl.Range) *problem {
 	located := *p
 	located.Subject = subject
 	return &located
 }
 
-// from attaches the attribute's expression to the problem, so that the printed message shows the
-// values of the variables in it. In a host group, a value such as count.index shows which host has
-// the problem.
+// The method `from` attaches the attribute's expression to the problem, so that the printed message
+// shows the values of the variables in it. In a host group, a value such as count.index shows which
+// host has the problem.
 func (p *problem) from(o origin) *problem {
 	if o.expr != nil {
 		p.Expression, p.EvalContext = o.expr, o.ctx
@@ -86,7 +86,7 @@ func (p *problem) suggest(word string, known []string) *problem {
 	return p
 }
 
-// secret marks the problem's source line as sensitive, so that the line is not printed.
+// The method secret marks the problem's source line as sensitive, so that the line is not printed.
 func (p *problem) secret() *problem {
 	p.Extra = &Advice{Hint: Hint(&p.Diagnostic), HideSource: true}
 	return p
@@ -103,7 +103,7 @@ type Advice struct {
 	MoreErrors, MoreWarnings int
 }
 
-// Hint returns the advice that goes with a diagnostic, "" when there is none.
+// Hint returns a diagnostic's advice on how to fix the problem, or "" if there is none.
 func Hint(diag *hcl.Diagnostic) string { return adviceOf(diag).Hint }
 
 // Count returns the number of errors and warnings, including omitted ones.
@@ -133,8 +133,9 @@ func adviceOf(diag *hcl.Diagnostic) Advice {
 // maxDiagnostics is the number of diagnostics that are shown. The rest are only counted.
 const maxDiagnostics = 50
 
-// finish sorts the diagnostics by source position, with the inventory file first. It merges
-// duplicates at the same position, because an error in a host group is reported once for each host.
+// The method finish sorts the diagnostics by source position, with the inventory file first. It
+// merges duplicates at the same position, because an error in a host group is reported once for
+// each host.
 func (d *decoder) finish(path string) {
 	subject := func(diag *hcl.Diagnostic) hcl.Range {
 		switch {
@@ -177,8 +178,8 @@ func (d *decoder) finish(path string) {
 	d.diags = limited(folded)
 }
 
-// limited shortens long messages and keeps at most maxDiagnostics diagnostics, dropping warnings
-// before errors. If it drops any, it appends a diagnostic that says how many.
+// The function `limited` shortens long messages and keeps at most maxDiagnostics diagnostics,
+// dropping warnings before errors. If it drops any, it appends a diagnostic that says how many.
 func limited(diags hcl.Diagnostics) hcl.Diagnostics {
 	for _, diag := range diags {
 		diag.Summary, diag.Detail = shortened(diag.Summary, 200), shortened(diag.Detail, 2000)

@@ -248,7 +248,7 @@ func shortValue(v cty.Value) string {
 // JSONDiagnostic is the machine-readable form of a diagnostic. Its fields are stable.
 type JSONDiagnostic struct {
 	Severity string     `json:"severity"` // "error" or "warning"
-	Summary  string     `json:"summary"`  // the class; see docs/reference/inventory.md
+	Summary  string     `json:"summary"`  // the type of problem; see docs/reference/inventory-messages.md
 	Detail   string     `json:"detail,omitempty"`
 	Hint     string     `json:"hint,omitempty"`
 	Range    *JSONRange `json:"range,omitempty"`

@@ -46,7 +46,7 @@ func dnsBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "kind", kind: choice("coredns", "none"), fallback: `"coredns"`,
-				doc: "`none` installs no cluster DNS."},
+				doc: "The cluster DNS server to install. With `none`, kinstall installs no cluster DNS."},
 			{name: "version", kind: text("version", atLeast("CoreDNS", "1.11.0", "")), fallback: quoted(defaultCoreDNS),
 				doc: "CoreDNS version, without a leading v."},
 			{name: "upstreams", kind: upstreams(), computed: "the servers in /etc/resolv.conf of the node that runs the pod",
@@ -116,7 +116,7 @@ func (r *rules) withoutDNS() {
 	for _, s := range dns.Stubs {
 		r.report(foreignAttribute.at(r.subject(s, s), "This block has no effect, because kind = \"none\" installs no cluster DNS.").advise("Remove the stub block."))
 	}
-	// Default values are accepted, because the canonical form lists them.
+	// Accept an attribute that is set to its default, because Resolved writes all defaults.
 	report := func(c *problemClass, ptr any, changed bool) {
 		if changed && r.isSet(ptr) {
 			r.report(c.at(r.subject(ptr, dns), "This attribute has no effect, because kind = \"none\" installs no cluster DNS.").advise("Remove the attribute."))
@@ -130,7 +130,8 @@ func (r *rules) withoutDNS() {
 	report(idleFlag, &dns.Version, dns.Version != defaultCoreDNS)
 }
 
-// within reports whether the first domain equals the second domain or is a subdomain of it.
+// The function `within` reports whether the first domain equals the second domain or is a subdomain
+// of it.
 func within(domain, other string) bool {
 	return domain == other || strings.HasSuffix(domain, "."+other)
 }

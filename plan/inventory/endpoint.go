@@ -19,7 +19,7 @@ type Endpoint struct {
 	Address netip.Addr
 }
 
-// String writes the endpoint as HOST:PORT, IPv6 addresses in brackets.
+// String formats the endpoint as HOST:PORT. An IPv6 address is put in brackets.
 func (e Endpoint) String() string {
 	return net.JoinHostPort(e.Host, strconv.Itoa(e.Port))
 }
@@ -137,7 +137,7 @@ func (r *rules) endpointListens(balancers, masters []*hostDecl) bool {
 	leads := func(h *hostDecl) bool { return h.Address == e.Address }
 	i := slices.IndexFunc(r.hosts, leads)
 	if i < 0 {
-		return true // not a host of the inventory
+		return true // the endpoint is not a host of the inventory, so its port can't be checked
 	}
 	h := r.hosts[i]
 	balanced, master := slices.ContainsFunc(balancers, leads), slices.ContainsFunc(masters, leads)

@@ -7,7 +7,7 @@ import (
 
 // Etcd is the `etcd` block.
 type Etcd struct {
-	Version string // without v; default: the version the Kubernetes minor was tested with
+	Version string // has no leading "v"; the default depends on the Kubernetes version
 	DataDir string // default /var/lib/etcd
 	// Access is EtcdAccessRoles, EtcdAccessCertificates, or "" to keep the cluster's current mode.
 	// The default is roles if the pod network stores its data in etcd.
@@ -21,7 +21,8 @@ const (
 	EtcdAccessCertificates = "certificates" // any client certificate grants full access
 )
 
-// Names of etcd's users: the common names of its clients' certificates.
+// The names of etcd's users. etcd takes the user name from the common name (CN) of the client's
+// certificate.
 const (
 	EtcdUserRoot      = "root" // built into etcd; no certificate has this name
 	EtcdUserKinstall  = "kinstall"
@@ -30,7 +31,7 @@ const (
 	EtcdUserFlannel   = "flannel"
 )
 
-// EtcdUsers are the names of all of etcd's users.
+// EtcdUsers returns the names of all of etcd's users.
 func EtcdUsers() []string {
 	return []string{EtcdUserRoot, EtcdUserKinstall, EtcdUserAPIServer, EtcdUserHealth, EtcdUserFlannel}
 }

@@ -90,8 +90,8 @@ type fingerprinter struct {
 	public map[string][]byte
 }
 
-// blocks adds the fingerprints of all blocks of type b. The prefix is the path of the enclosing
-// block followed by a dot, or "" at the top level.
+// The method blocks adds the fingerprints of all blocks of type b. The prefix is the path of the
+// enclosing block followed by a dot, or "" at the top level.
 func (f fingerprinter) blocks(prefix string, b *block, outer any) {
 	if slices.Contains(workstationSettings, prefix+b.name) {
 		return

@@ -26,8 +26,8 @@ const (
 	gateList                 = "feature-gates"
 )
 
-// known returns a component's flags at a version. It returns nil if there is no list, in which case
-// flags are not checked.
+// The function `known` returns the valid flags of one version of a component. It returns nil if
+// there is no list, in which case flags are not checked.
 func known(program, version string) []string {
 	list, err := flagLists.ReadFile("flags/" + program + "-" + MinorOf(version) + ".txt")
 	if err != nil {
@@ -36,9 +36,10 @@ func known(program, version string) []string {
 	return strings.Fields(string(list))
 }
 
-// removedFlags are removed flags that are still common in configurations. since is the minor
-// version that removed them (see the Kubernetes CHANGELOG), or "" if it is older than all supported
-// versions. say is the hint.
+// removedFlags lists flags that Kubernetes has removed, but that are still common in
+// configurations. Each row has the components, their flags, the minor version that removed the
+// flags (see the Kubernetes CHANGELOG), and the hint to show. The version may be "" if it is older
+// than all supported versions.
 var removedFlags = []struct{ programs, flags, since, say string }{
 	{kubeletProgram, "pod-infra-container-image", "1.35", "Set runtime.sandbox_image instead."},
 	{kubeletProgram, "container-runtime", "1.27", "Use the runtime block instead."},
@@ -53,8 +54,8 @@ var removedFlags = []struct{ programs, flags, since, say string }{
 		"Omit the flag. Components log to standard error, and the journal or the container runtime stores the log."},
 }
 
-// etcdGates maps former experimental flags of etcd, without that prefix, to the feature gates that
-// replace them. The other experimental flags only lost the prefix.
+// etcdGates maps etcd's former --experimental-NAME flags to the feature gates that replace them.
+// The key is NAME. The other experimental flags were only renamed to --NAME.
 var etcdGates = map[string]string{
 	"compact-hash-check-enabled":        "CompactHashCheck",
 	"enable-lease-checkpoint":           "LeaseCheckpoint",
@@ -64,7 +65,8 @@ var etcdGates = map[string]string{
 	"txn-mode-write-with-shared-buffer": "TxnModeWriteWithSharedBuffer",
 }
 
-// removal returns the version that removed a flag and a hint, or empty strings.
+// The function removal looks up a removed flag. It returns the version that removed the flag, and a
+// hint. Both are empty if the flag is not known to be removed.
 func removal(program, flag, version string) (since, say string) {
 	if name, ok := strings.CutPrefix(flag, "experimental-"); ok && program == etcdProgram && CompareVersions(MinorOf(version), "3.7") >= 0 {
 		if gate := etcdGates[name]; gate != "" {
@@ -82,8 +84,8 @@ func removal(program, flag, version string) (since, say string) {
 	return "", ""
 }
 
-// args is the kind of a map of flags. It rejects malformed names, and the flags that kinstall
-// manages, which table returns.
+// args returns the attribute type for a map of flags. The type rejects malformed flag names and the
+// flags that kinstall manages. The given function lists the managed flags.
 func args(table func() []owned) kind {
 	name := func(s string) *problem {
 		if f := flagName(s); f != nil {
@@ -130,8 +132,8 @@ func flagValue(s string) *problem {
 	return nil
 }
 
-// flags checks that each component's version knows the flags and feature gates that the inventory
-// sets.
+// The method flags checks that each component's version knows the flags and feature gates that the
+// inventory sets.
 func (r *rules) flags() {
 	inv := r.inv
 	if e := &inv.Etcd; r.good(&e.Version) {
@@ -173,7 +175,7 @@ func (r *rules) flagsOf(program, version string, table func() []owned, args *map
 		if flag == gateList && program != etcdProgram {
 			for _, gate := range strings.Split((*args)[flag], ",") {
 				name, _, _ := strings.Cut(gate, "=")
-				r.gate(strings.TrimSpace(name[strings.IndexByte(name, ':')+1:]), args, target, flag) // "kube:NAME" names the component
+				r.gate(strings.TrimSpace(name[strings.IndexByte(name, ':')+1:]), args, target, flag) // strip the optional component prefix, as in "kube:NAME"
 			}
 		}
 		since, say := removal(program, flag, version)
@@ -203,7 +205,7 @@ func (r *rules) flagsOf(program, version string, table func() []owned, args *map
 	}
 }
 
-// gates checks the featureGates field of a configuration file.
+// The method gates checks the featureGates field of a configuration file.
 func (r *rules) gates(found any, settings *map[string]any, target any) {
 	gates, _ := found.(map[string]any)
 	for _, gate := range slices.Sorted(maps.Keys(gates)) {

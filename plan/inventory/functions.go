@@ -199,7 +199,8 @@ func cidrSubnet() function.Function {
 	}, param("network", cty.String), param("bits", cty.Number), param("number", cty.Number))
 }
 
-// lengthFunction also accepts a string, unlike the function in cty's standard library.
+// lengthFunction returns the HCL function length. Unlike the version in cty's standard library, it
+// also accepts a string.
 func lengthFunction() function.Function {
 	return function.New(&function.Spec{
 		Params: []function.Parameter{{Name: "value", Type: cty.DynamicPseudoType, AllowDynamicType: true, AllowUnknown: true}},
@@ -274,7 +275,7 @@ func decodeYAML(text string) (cty.Value, error) {
 	return decodeJSON(string(converted))
 }
 
-// decodes wraps a parser as an HCL function.
+// The function `decodes` wraps a parser as an HCL function.
 func decodes(decode func(string) (cty.Value, error)) function.Function {
 	return function.New(&function.Spec{
 		Params: []function.Parameter{param("text", cty.String)},

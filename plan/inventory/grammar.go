@@ -12,9 +12,9 @@ import (
 // grammar is a function that validates one string. It returns nil if the string is valid.
 type grammar func(s string) *problem
 
-// matching returns a validator that accepts strings that match the regular expression. The error
-// message for an invalid string is that string in quotes, followed by the third argument. The hint
-// may be empty.
+// The function `matching` returns a validator that accepts strings that match the regular
+// expression. The error message for an invalid string is that string in quotes, followed by the
+// third argument. The hint may be empty.
 func matching(pattern string, class *problemClass, what, hint string) grammar {
 	form := regexp.MustCompile(pattern)
 	return func(s string) *problem {
@@ -29,7 +29,7 @@ func matching(pattern string, class *problemClass, what, hint string) grammar {
 	}
 }
 
-// quote truncates and escapes user input so that it fits on one line.
+// The function quote truncates and escapes user input so that it fits on one line.
 func quote(s string) string { return strconv.Quote(shortened(s, 80)) }
 
 func quoted(s string) string { return `"` + s + `"` }
@@ -52,10 +52,10 @@ func settingText(s string) *problem {
 	return anyText(strings.NewReplacer("\n", "", "\t", "").Replace(s))
 }
 
-// unseen reports whether a character is invisible and therefore unsafe in a configuration file.
-// YAML parsers reject control characters and noncharacters, and may treat Unicode line and
-// paragraph separators as line breaks (YAML 1.2, 5.1). Bidirectional control characters change the
-// order in which text is displayed.
+// The function `unseen` reports whether a character is invisible and therefore unsafe in a
+// configuration file. YAML parsers reject control characters and noncharacters, and may treat
+// Unicode line and paragraph separators as line breaks (YAML 1.2, 5.1). Bidirectional control
+// characters change the order in which text is displayed.
 func unseen(r rune) bool {
 	return unicode.IsControl(r) || unicode.In(r, unicode.Bidi_Control, unicode.Noncharacter_Code_Point, unicode.Zl, unicode.Zp) || r == '\ufeff'
 }

@@ -37,7 +37,7 @@ const (
 
 // Host is one machine.
 type Host struct {
-	Name string // RFC 1123 subdomain, the node's name
+	Name string // the name of the Kubernetes node; an RFC 1123 subdomain
 	// Hostname is the machine's hostname if it differs from Name; see MachineName.
 	Hostname string
 	Address  netip.Addr
@@ -91,8 +91,8 @@ func (h Host) IsNode() bool { return h.Has(RoleMaster) || h.Has(RoleWorker) }
 // for nodes and for hosts with the role "container".
 func (h Host) RunsContainers() bool { return h.IsNode() || h.Has(RoleContainer) }
 
-// matches reports whether the host has all of the labels and at least one of the roles. An empty
-// list of roles matches any host.
+// The method `matches` reports whether the host has all of the labels and at least one of the
+// roles. An empty list of roles matches any host.
 func (h Host) matches(roles []string, labels map[string]string) bool {
 	if len(roles) > 0 && !slices.ContainsFunc(roles, h.Has) {
 		return false
@@ -109,15 +109,15 @@ func (h Host) matches(roles []string, labels map[string]string) bool {
 // holds only the values from the host's own ssh block. In h.Own, a label with a nil value removes
 // an inherited label.
 type hostDecl struct {
-	Host   // labels, taints, kubelet and runtime are filled in last
+	Host   // its Labels, Taints, Kubelet and Runtime are filled in after decoding
 	Own    nodeSettings
 	Pool   string
 	pool   *poolDecl // the pool that the field Pool names, or nil
 	header hcl.Range
 }
 
-// called returns a phrase that identifies the host in messages. If the host has no valid name, the
-// phrase gives the position of its block.
+// The method `called` returns a phrase that identifies the host in messages. If the host has no
+// valid name, the phrase gives the position of its block.
 func (h *hostDecl) called() string {
 	if h.Name == "" {
 		return fmt.Sprintf("the host at %s", place(h.header))
@@ -162,7 +162,7 @@ host "db" {
 				doc:     "Number of hosts in the group. Inside the block, count.index is 0, 1, 2 …",
 				example: `3`},
 			{name: "for_each", kind: kind{name: "map, or set or list of strings"}, meta: true,
-				doc:     "Creates a host for each element. each.key and each.value are the element's key and value; for sets and lists they are equal.",
+				doc:     "Creates a host for each element. each.key and each.value are the element's key and value; for a set or list, both are the element itself.",
 				example: `{ north = "10.27.54.10" }`},
 			{name: "name", kind: text("name", hostName), computed: "the label; in groups NAME-INDEX or NAME-KEY", meta: true,
 				doc:     "Overrides the name that is derived from the label.",
@@ -177,11 +177,11 @@ host "db" {
 				doc:     "The host's IPv6 address in a dual-stack cluster (see cluster.pod_cidr_v6), on the same interface as address. With dual-stack, every host that runs containers needs one.",
 				example: `"fd00:27:52::80"`},
 			{name: "architecture", kind: choice(ArchitectureAMD64, ArchitectureARM64), fallback: `"amd64"`,
-				doc:     "CPU architecture. A cluster can mix both.",
+				doc:     "CPU architecture. A cluster can have hosts of both architectures.",
 				example: `"arm64"`},
 			{name: "roles", kind: roleList(),
 				computed: "none, for a host that is only a load balancer",
-				doc:      "`etcd`: an etcd member. `control-plane`: API server, controller manager, scheduler and kubelet. `master` means the same, and is the spelling that `kinstall validate -resolved` prints. `worker`: a kubelet. `container`: a container runtime and the network, without Kubernetes. An inventory with only `container` hosts needs no cluster.version and no control plane, and needs etcd only for flannel.",
+				doc:      "`etcd`: an etcd member. `control-plane`: API server, controller manager, scheduler and kubelet. `master`: an alias of `control-plane`; `kinstall validate -resolved` prints this spelling. `worker`: a kubelet. `container`: a container runtime and the network, without Kubernetes. An inventory with only `container` hosts needs no cluster.version and no control plane, and needs etcd only for flannel.",
 				example:  `["etcd", "control-plane"]`},
 			{name: "pool", kind: text("name", dnsLabel), computed: "none",
 				doc:     "The host's node pool. The host inherits the pool's settings and can override them. In a group you can use an expression: `count.index < 2 ? \"gpu\" : null`.",
@@ -198,10 +198,10 @@ host "db" {
 				doc:     "`active`: the node is schedulable. `cordoned`: no new pods are scheduled on it. `drained`: its pods are also evicted, as far as PodDisruptionBudgets allow; static pods and DaemonSet pods stay. kinstall does not uncordon a node that someone else has cordoned. See [Hosts](../guides/hosts.md).",
 				example: `"drained"`},
 			{name: "pod_subnet", kind: prefix(), computed: "allocated and recorded in the lock file",
-				doc:     "Pins the node's subnet of pod_cidr.",
+				doc:     "A fixed pod subnet for this node. It must be inside pod_cidr.",
 				example: `"10.244.7.0/24"`},
 			{name: "pod_subnet_v6", kind: prefixV6(), computed: "with pod_cidr_v6: allocated and recorded in the lock file",
-				doc:     "Pins the node's subnet of pod_cidr_v6.",
+				doc:     "A fixed IPv6 pod subnet for this node. It must be inside pod_cidr_v6.",
 				example: `"fd00:10:244:7::/64"`},
 			{name: "tunnel_address", kind: interfaceAddress(), computed: "the host's address",
 				doc:     "With network \"openvswitch\": the host's tunnel endpoint, with its prefix length. With datapath = \"userspace\" it is required, and kinstall assigns it on the host.",
@@ -211,7 +211,7 @@ host "db" {
 	}
 }
 
-// hosts decodes all host blocks, and expands each host group into its hosts.
+// The method hosts decodes all host blocks, and expands each host group into its hosts.
 func (d *decoder) hosts(body *hclsyntax.Body, sc scope) []*hostDecl {
 	var hosts []*hostDecl
 	b := hostBlock()
@@ -234,7 +234,7 @@ func (d *decoder) hosts(body *hclsyntax.Body, sc scope) []*hostDecl {
 	return hosts
 }
 
-// host decodes a single host or one member of a host group.
+// The method host decodes a single host or one member of a host group.
 func (d *decoder) host(b *block, blk *hclsyntax.Block, m member) *hostDecl {
 	h := &hostDecl{header: blk.DefRange()}
 	name := cty.StringVal(blk.Labels[0])
@@ -269,8 +269,8 @@ func (h *hostDecl) resolve(d *decoder) Host {
 	return h.Host
 }
 
-// declare converts a finished Host back to a hostDecl, and is the inverse of hostDecl.resolve. The
-// result has no pool, and omits the host's kubelet and runtime overrides.
+// The function declare converts a finished Host back to a hostDecl, and is the inverse of
+// hostDecl.resolve. The result has no pool, and omits the host's kubelet and runtime overrides.
 func declare(host Host) *hostDecl {
 	h := &hostDecl{Host: host, Own: nodeSettings{Labels: make(map[string]*string), Taints: host.Taints}}
 	for key, value := range host.Labels {

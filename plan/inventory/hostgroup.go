@@ -17,8 +17,8 @@ type member struct {
 // maxGroup is the maximum number of hosts that one count or for_each may create.
 const maxGroup = 10000
 
-// members expands a host block by its count or for_each attribute. A block with neither yields one
-// host. The second result is false if an error was reported.
+// The method members expands a host block by its count or for_each attribute. A block with neither
+// yields one host. The second result is false if an error was reported.
 func (d *decoder) members(blk *hclsyntax.Block, sc scope) (members []member, ok bool) {
 	count, forEach := blk.Body.Attributes["count"], blk.Body.Attributes["for_each"]
 	single := []member{{scope: sc, origin: origin{rng: blk.LabelRanges[0]}}}

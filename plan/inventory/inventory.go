@@ -37,12 +37,12 @@ type Inventory struct {
 	Backup            Backup
 	Network           Network
 	Runtime           Runtime
-	LoadBalancer      *LoadBalancer // nil: the endpoint is external or is a control-plane node
+	LoadBalancer      *LoadBalancer // if nil, clients connect to a control-plane node or to the user's own load balancer
 	Artifacts         Artifacts
 	PKI               PKI
 	APIServer         Component
-	Authentication    *Authentication // nil: only certificates and service accounts
-	Authorization     *Authorization  // nil: only Node and RBAC
+	Authentication    *Authentication // if nil, only certificates and service accounts can authenticate
+	Authorization     *Authorization  // if nil, only the Node and RBAC authorizers are enabled
 	Audit             *Audit          // nil: the API servers write no audit log
 	Admission         Admission
 	AtRest            *AtRest // nil: data in etcd is unencrypted
@@ -60,8 +60,8 @@ type Inventory struct {
 	// Hosts lists the hosts in file order, with each host group expanded.
 	Hosts []Host
 
-	// Places maps each block in the inventory file to its position, as FILE:LINE. The key is the
-	// block's name, such as "etcd", or the result of HostBlock for a host.
+	// Places holds the position (FILE:LINE) of each host, and of each top-level block that may
+	// occur only once. The key is the block's name, such as "etcd", or the result of HostBlock.
 	Places map[string]string
 }
 

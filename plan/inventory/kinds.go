@@ -73,8 +73,8 @@ func valueOf(field any) cty.Value {
 	return value.Value
 }
 
-// written returns the attribute type for a value that the user writes as a string, such as a
-// duration. The given function parses the string.
+// The function `written` returns the attribute type for a value that the user writes as a string,
+// such as a duration. The given function parses the string.
 func written[T any](name string, read func(e env, s string) (T, *problem)) kind {
 	return kind{
 		name: name,
@@ -89,7 +89,7 @@ func written[T any](name string, read func(e env, s string) (T, *problem)) kind 
 	}
 }
 
-// text returns the attribute type for a string that the validator g accepts.
+// The function text returns the attribute type for a string that the validator g accepts.
 func text(name string, g grammar) kind {
 	return written(name, func(_ env, s string) (string, *problem) { return s, g(s) })
 }
@@ -233,8 +233,8 @@ func addressV6() kind {
 	})
 }
 
-// single returns the attribute type for one string that is stored as a list with one element.
-// Shorthand attributes use it, such as key_file for key_files.
+// The function single returns the attribute type for one string that is stored as a list with one
+// element. Shorthand attributes use it, such as key_file for key_files.
 func single(name string, read func(e env, s string) (string, *problem)) kind {
 	return written(name, func(e env, s string) ([]string, *problem) {
 		element, f := read(e, s)
@@ -242,8 +242,8 @@ func single(name string, read func(e env, s string) (string, *problem)) kind {
 	})
 }
 
-// list returns the attribute type for a list of strings that the validator g accepts. If the last
-// argument is true, the list is sorted. Otherwise it keeps the order of the file.
+// The function list returns the attribute type for a list of strings that the validator g accepts.
+// If the last argument is true, the list is sorted. Otherwise it keeps the order of the file.
 func list(name string, g grammar, sorted bool) kind {
 	return listOf(name, sorted, func(_ env, s string) (string, *problem) { return s, g(s) })
 }

@@ -44,10 +44,10 @@ func kubeletBlock() *block {
 				doc:     "How kubelets get the serving certificates for logs, exec and metrics. `planned`: kinstall issues them when you run it. `requested`: kubelets submit certificate signing requests (CSRs) to the cluster. `apply` and `kinstall approve` approve the CSRs that match the inventory; run `kinstall approve` from a timer. See [Node certificates](../concepts/node-certificates.md).",
 				example: quoted(CertificatesRequested)},
 			{name: "args", kind: args(ownedKubelet),
-				doc:     "Additional flags by name, without leading dashes. Prefer settings.",
+				doc:     "Additional flags by name, without leading dashes. If an option is also available in `settings`, set it there instead.",
 				example: `{ v = 2 }`},
 			{name: "settings", kind: settings("KubeletConfiguration", checkKubelet),
-				doc:     "Merged into the generated KubeletConfiguration (kubelet.config.k8s.io/v1beta1). kinstall checks field names and types. featureGates override cluster.feature_gates.",
+				doc:     "Merged into the generated KubeletConfiguration (kubelet.config.k8s.io/v1beta1). kinstall checks field names and types. Gates in `featureGates` override cluster.feature_gates.",
 				example: `{ maxPods = 200 }`},
 		},
 	}

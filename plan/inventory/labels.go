@@ -25,8 +25,8 @@ func (t Taint) String() string {
 	return t.Key + "=" + t.Value + ":" + t.Effect
 }
 
-// labels merges the default label, the pool's labels and the host's own. It returns nil if there
-// are none.
+// The method labels merges the default label, the pool's labels and the host's own. It returns nil
+// if there are none.
 func (h *hostDecl) labels() map[string]string {
 	labels := make(map[string]string)
 	if h.Has(RoleMaster) {
@@ -51,8 +51,8 @@ func (h *hostDecl) labels() map[string]string {
 	return labels
 }
 
-// taints returns the host's own taints if they are set. Otherwise it returns the pool's taints or,
-// if those are not set either, the default.
+// The method taints returns the host's own taints if they are set. Otherwise it returns the pool's
+// taints or, if those are not set either, the default.
 func (h *hostDecl) taints(d *decoder) []Taint {
 	switch {
 	case d.isSet(&h.Own.Taints):

@@ -46,17 +46,17 @@ func listenBlock() *block {
 				doc:     "The port on the target hosts, such as a NodePort.",
 				example: `30443`},
 			{name: "roles", kind: roleList(), computed: "any",
-				doc:     "Selects the hosts that have one of these roles as targets.",
+				doc:     "A target host must have at least one of these roles.",
 				example: `["worker"]`},
 			{name: "labels", kind: textMap("map of labels", labelKey, labelValue), computed: "any",
-				doc:     "Selects the hosts that have all of these labels in the inventory as targets. Without roles and labels, every node is a target.",
+				doc:     "A target host must have all of these labels in the inventory. Without roles and labels, every node is a target.",
 				example: `{ ingress = "public" }`},
 		},
 	}
 }
 
-// listeners validates the listen blocks. Each listener's port must be free on the load balancer's
-// hosts, and each listener must have a target host.
+// The method listeners validates the listen blocks. Each listener's port must be free on the load
+// balancer's hosts, and each listener must have a target host.
 func (r *rules) listeners() {
 	lb := r.inv.LoadBalancer
 	if lb == nil || !r.good(&lb.Kind) {

@@ -80,8 +80,8 @@ func Load(path string, opts Options) (*Inventory, *Lock, hcl.Diagnostics) {
 	return inv, d.locked, d.diags
 }
 
-// inventory decodes, completes and validates the file. The result is usable only if no error was
-// reported.
+// The method inventory decodes, completes and validates the file. The result is usable only if no
+// error was reported.
 func (d *decoder) inventory(path string, body *hclsyntax.Body, opts Options) *Inventory {
 	inv := &Inventory{Path: path, Dir: d.env.dir}
 	root := schema()
@@ -106,8 +106,8 @@ func (d *decoder) inventory(path string, body *hclsyntax.Body, opts Options) *In
 	return inv
 }
 
-// complete fills in all defaults except cluster.endpoint. That default depends on valid hosts, so
-// rules.endpoint sets it during validation.
+// The method complete fills in all defaults except cluster.endpoint. That default depends on valid
+// hosts, so rules.endpoint sets it during validation.
 func (d *decoder) complete(root *block, inv *Inventory, hosts []*hostDecl) {
 	// Choose the runtime and the network first, because other defaults depend on them.
 	if d.good(&inv.Runtime.Kind) {

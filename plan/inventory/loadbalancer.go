@@ -14,10 +14,10 @@ const (
 	BalancerNginx    = "nginx"    // nginx with its stream module, on some hosts
 	BalancerHAProxy  = "haproxy"  // HAProxy in TCP mode, on some hosts
 	BalancerLocal    = "local"    // HAProxy on each node, for that node's own components
-	BalancerExternal = "external" // the user's own: kinstall installs none
+	BalancerExternal = "external" // the user's own load balancer, which kinstall does not install
 )
 
-// BalancerKinds are all kinds of load balancers.
+// BalancerKinds returns all kinds of load balancers.
 func BalancerKinds() []string { return append(installedBalancers(), BalancerExternal) }
 
 // installedBalancers returns the types of load balancers that kinstall installs itself.
@@ -69,7 +69,7 @@ func (inv *Inventory) VirtualAddress() netip.Addr {
 func loadBalancerBlock() *block {
 	return &block{
 		name: "load_balancer",
-		doc:  "A layer-4 load balancer in front of the API servers, for users and for components on workers. Components on a control-plane node use the API server on their own host. Without this block, a cluster with three or more control-plane nodes uses the kind `local`. In a smaller cluster, clients connect to the endpoint: the only control-plane node, or your own load balancer, which kinstall then does not check. To choose a kind, see [High availability](../guides/high-availability.md).",
+		doc:  "A layer-4 load balancer in front of the API servers, for users and for components on workers. Components on a control-plane node use the API server on their own host. Without this block, a cluster with three or more control-plane nodes uses the kind `local`. A smaller cluster gets no load balancer, and clients connect to cluster.endpoint. That is either the only control-plane node, or your own load balancer, which kinstall does not check. To choose a kind, see [High availability](../guides/high-availability.md).",
 		label: &label{name: "KIND", doc: "`nginx`: nginx with its stream module, on the listed hosts. `haproxy`: HAProxy on the listed hosts, with a readiness check of each API server. `local`: HAProxy on every node, for that node only, so no node depends on another host's load balancer; users connect to cluster.endpoint. `external`: your own load balancer at cluster.endpoint; kinstall checks that each API server is reachable through it.",
 			kind: choice(BalancerKinds()...)},
 		example: `load_balancer "nginx" {
@@ -94,7 +94,7 @@ func loadBalancerBlock() *block {
 				doc:     "A virtual IP (VIP). keepalived moves it to another load balancer host when its current host fails. It must be an unused address in the hosts' network. Clients connect to it unless you set cluster.endpoint. See [High availability](../guides/high-availability.md#a-virtual-address).",
 				example: `"10.27.53.40"`},
 			{name: "router_id", kind: number(1, 255), labels: sharedBalancers(), computed: "the last byte of vip",
-				doc:     "VRRP's virtual router ID. It must differ from that of every other VIP on the same link.",
+				doc:     "VRRP's virtual router ID. Each VIP on the same link needs a different ID.",
 				example: `40`},
 		},
 		blocks: []*block{listenBlock()},
@@ -228,8 +228,8 @@ func (r *rules) carriesBalancer(h *hostDecl) bool {
 	return lb != nil && (!r.good(&lb.Kind, &lb.Hosts, &h.Name) || slices.Contains(lb.Hosts, h.Name))
 }
 
-// silence returns the attribute type for the load balancer's idle timeout. The maximum is 24 days,
-// because HAProxy stores the timeout as a 31-bit number of milliseconds.
+// The function silence returns the attribute type for the load balancer's idle timeout. The maximum
+// is 24 days, because HAProxy stores the timeout as a 31-bit number of milliseconds.
 func silence() kind { return durationWithin(time.Minute, 24*24*time.Hour) }
 
 // weights returns the attribute type for a map from host names to load balancer weights.

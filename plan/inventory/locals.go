@@ -63,8 +63,8 @@ type localValues struct {
 // maxLocalChain limits the length of a dependency chain of locals, and thus the recursion depth.
 const maxLocalChain = 1000
 
-// value evaluates the named local value. The second argument lists the local values that are
-// waiting for this result, so that a cycle can be detected.
+// The method value evaluates the named local value. The second argument lists the local values that
+// are waiting for this result, so that a cycle can be detected.
 func (l *localValues) value(name string, trail []string) {
 	if _, done := l.values[name]; done {
 		return

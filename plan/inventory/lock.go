@@ -33,8 +33,8 @@ type Lock struct {
 	Steps map[string][]string
 }
 
-// pins reports whether the lock file lists a release of a GitHub project's minor version. l may be
-// nil.
+// The method `pins` reports whether the lock file lists a download of the given GitHub project with
+// the given minor version. The receiver may be nil.
 func (l *Lock) pins(project, minor string) bool {
 	return l != nil && slices.ContainsFunc(slices.Collect(maps.Keys(l.Artifacts)), func(location string) bool {
 		return strings.HasPrefix(location, "github.com/"+project+"/releases/download/v"+minor+".")
@@ -77,7 +77,7 @@ func lockBlock() *block {
 	}
 }
 
-// lock reads the lock file. A missing file gives the zero Lock.
+// The method lock reads the lock file. A missing file gives the zero Lock.
 func (d *decoder) lock(path string) *Lock {
 	src, err := d.read(path)
 	if errors.Is(err, fs.ErrNotExist) {

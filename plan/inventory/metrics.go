@@ -10,17 +10,17 @@ type Metrics struct {
 func metricsBlock() *block {
 	return &block{
 		name: "metrics",
-		doc:  "Prometheus metrics of etcd, the controller manager, the scheduler and kube-proxy. By default, these components serve their metrics on loopback only. See docs/guides/addon-recipes.md#control-plane-metrics.",
+		doc:  "Prometheus metrics of etcd, the controller manager, the scheduler and kube-proxy. By default, these components serve their metrics on loopback only. See [Control-plane metrics](../guides/addon-recipes.md#control-plane-metrics).",
 		example: `metrics {
   expose = true
 }`,
 		attrs: []attr{
 			{name: "expose", kind: boolean(), fallback: `false`,
 				doc: "`true` makes the metrics reachable from pods and other hosts. " +
-					"The controller manager (port 10257) and the scheduler (10259) listen on all addresses, with TLS, and require a token that may get `/metrics`. " +
+					"The controller manager (port 10257) and the scheduler (10259) listen on all addresses, with TLS, and require a token with permission to read `/metrics`. " +
 					"etcd (2381) and kube-proxy (10249) listen on the host's address, without TLS or authentication; neither port gives access to stored data. " +
 					"A `bind-address` in `args` and a `metricsBindAddress` in `kube_proxy.settings` take precedence. " +
-					"The cluster then no longer meets CIS rules 1.3.7, 1.4.2 and 4.3.1.",
+					"With `true`, the cluster no longer meets CIS rules 1.3.7, 1.4.2 and 4.3.1.",
 				example: `true`},
 		},
 	}

@@ -10,15 +10,15 @@ import (
 
 // ComponentFile is a `file "PATH"` block: a local file that a control-plane component reads.
 type ComponentFile struct {
-	Path      string // in the pod
+	Path      string // the file's path inside the pod
 	Source    string // the absolute local path
 	Sensitive bool   // the content is never shown
 }
 
 // Mount is a `mount "PATH"` block: a path of the host that a control-plane component can access.
 type Mount struct {
-	Path     string // in the pod
-	HostPath string // "" means Path
+	Path     string // the mount point inside the pod
+	HostPath string // the path on the host; if "", it is the same as Path
 	Type     string // MountDirectory, MountFile or MountSocket
 	Writable bool
 	Create   bool // the kubelet creates a missing directory
@@ -49,7 +49,7 @@ func componentFileBlock() *block {
 				doc:     "The local file.",
 				example: `"extra.yaml"`},
 			{name: "sensitive", kind: boolean(), fallback: `false`,
-				doc:     "`true` hides the content in plans, and keeps its digest out of the history.",
+				doc:     "`true` hides the content in plans, and omits its digest from the history of applies.",
 				example: `true`},
 		},
 	}
@@ -58,7 +58,7 @@ func componentFileBlock() *block {
 func mountBlock() *block {
 	return &block{
 		name:  "mount",
-		doc:   "A directory, file or socket of each control-plane node that is mounted into the pod. kinstall does not manage its content.",
+		doc:   "Mounts a directory, file or socket from each control-plane node into the component's pod. kinstall does not manage the mounted content.",
 		many:  true,
 		label: &label{name: "PATH", doc: "The path in the pod.", kind: text("path in the pod", hostPath)},
 		field: "Mounts",
@@ -70,10 +70,10 @@ func mountBlock() *block {
 				doc:     "The path on the control-plane nodes.",
 				example: `"/srv/signer"`},
 			{name: "type", kind: choice(MountDirectory, MountFile, MountSocket), fallback: `"directory"`,
-				doc:     "The plan reports a node on which the path is missing or has another type.",
+				doc:     "The type of file at the path on the control-plane nodes. A preflight check fails if the path is missing or has a different type.",
 				example: `"socket"`},
 			{name: "writable", kind: boolean(), fallback: `false`,
-				doc:     "`true` lets the component write to the path. A connection to a socket does not need it.",
+				doc:     "`true` lets the component write to the path. The component can connect to a socket even if this is `false`.",
 				example: `true`},
 			{name: "create", kind: boolean(), fallback: `false`,
 				doc:     "`true` creates a missing directory when the pod starts.",
@@ -99,7 +99,7 @@ func (r *rules) reservedPodPaths(c *Component, program string) []string {
 	return append(paths, KMSDirectory)
 }
 
-// mounts checks the file and mount blocks of the control-plane components.
+// The method mounts checks the file and mount blocks of the control-plane components.
 func (r *rules) mounts() {
 	r.mountsOf(&r.inv.APIServer, apiServerProgram)
 	r.mountsOf(&r.inv.ControllerManager, controllerManagerProgram)
@@ -146,7 +146,7 @@ func (c *Component) hasFile(podPath string) bool {
 	return slices.ContainsFunc(c.Files, func(f *ComponentFile) bool { return f.Path == podPath })
 }
 
-// provides reports whether a file or mount block makes a path visible in the pod.
+// The method `provides` reports whether a file or mount block makes a path visible in the pod.
 func (c *Component) provides(podPath string) bool {
 	return c.hasFile(podPath) || slices.ContainsFunc(c.Mounts, func(m *Mount) bool {
 		return m.Path == podPath || m.Type == MountDirectory && inTree(podPath, m.Path)

@@ -13,7 +13,7 @@ const (
 	NetworkExternal    = "external"    // installed by the user
 )
 
-// NetworkKinds are all kinds of networks, in the order in which messages list them.
+// NetworkKinds returns all kinds of networks, in the order in which messages list them.
 func NetworkKinds() []string {
 	return append(bridgedNetworks(), NetworkExternal)
 }
@@ -113,7 +113,7 @@ func networkBlock() *block {
 		attrs: []attr{
 			{name: "mtu", kind: number(576, 65535), labels: bridgedNetworks(),
 				computed: "1450 with VXLAN (1430 with dual-stack), 1462 with GRE, otherwise 1500",
-				doc:      "MTU of pod interfaces. The plan reports hosts whose interface MTU is too small for it.",
+				doc:      "MTU of pod interfaces. A preflight check fails if the MTU of a host's interface is too small for this value.",
 				example:  `1450`},
 			{name: "backend", kind: choice(FlannelVXLAN, FlannelHostGW), labels: []string{NetworkFlannel}, fallback: quoted(FlannelVXLAN),
 				doc:     "`vxlan`: encapsulation on UDP port 8472, which works across routers. `host-gw`: direct routes, which require all hosts to be on one link.",
@@ -127,14 +127,14 @@ func networkBlock() *block {
 				doc:     "`ospf`: nodes discover each other, so adding a node changes no other node. `bgp`: a full iBGP mesh, for links without multicast.",
 				example: quoted(BirdBGP)},
 			{name: "asn", kind: number(1, 4294967294), labels: []string{NetworkBird}, fallback: "64512",
-				doc: "The autonomous system number, with mode = \"bgp\"."},
+				doc: "The autonomous system number. It applies only with mode = \"bgp\"."},
 			{name: "tunnel", kind: choice(TunnelVXLAN, TunnelGRE), labels: []string{NetworkOpenVSwitch}, fallback: quoted(TunnelVXLAN),
 				doc:     "`vxlan`: UDP port 4789. `gre`: IP protocol 47, with 12 bytes less overhead per packet.",
 				example: quoted(TunnelGRE)},
 			{name: "datapath", kind: choice(DatapathKernel, DatapathUserspace), labels: []string{NetworkOpenVSwitch}, fallback: quoted(DatapathKernel),
 				doc: "`kernel`: the kernel module openvswitch forwards packets. `userspace`: the Open vSwitch daemon forwards them, for kernels without that module. With `userspace`, every host needs a dedicated tunnel interface and a tunnel_address."},
 			{name: "interface", kind: text("interface", interfaceName), labels: []string{NetworkOpenVSwitch}, fallback: `"eth1"`,
-				doc: "With datapath = \"userspace\": the host interface for the tunnels. It becomes a port of a switch that holds tunnel_address, and has no address itself."},
+				doc: "With datapath = \"userspace\": the host interface for the tunnels. kinstall attaches the interface to an Open vSwitch bridge, and assigns tunnel_address to that bridge. The interface itself has no address."},
 			{name: "policies", kind: boolean(), labels: bridgedNetworks(),
 				doc:     "If `true`, kube-router enforces NetworkPolicy objects on every node. Otherwise they have no effect. See [Network policies](../guides/networks.md#network-policies).",
 				example: `true`},
@@ -156,8 +156,8 @@ func (d *decoder) completeNetwork(inv *Inventory) {
 	}
 }
 
-// network checks that the chosen network plugin supports the IP family of the pod network and the
-// size of the pod subnets.
+// The method network checks that the chosen network plugin supports the IP family of the pod
+// network and the size of the pod subnets.
 func (r *rules) network() {
 	n, c := &r.inv.Network, &r.inv.Cluster
 	if !r.good(&n.Kind) || !n.Bridged() {
@@ -182,7 +182,7 @@ func (r *rules) network() {
 	}
 }
 
-// policies checks that network policies can be enforced.
+// The method policies checks that network policies can be enforced.
 func (r *rules) policies() {
 	n, c := &r.inv.Network, &r.inv.Cluster
 	switch {

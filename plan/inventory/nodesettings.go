@@ -41,8 +41,8 @@ func (d *decoder) completeNodes(inv *Inventory, hosts []*hostDecl, pools []*pool
 	}
 }
 
-// effective applies the overrides of a pool or host to the inherited settings. Without overrides it
-// returns the same pointers.
+// The method effective applies the overrides of a pool or host to the inherited settings. Without
+// overrides it returns the same pointers.
 func (d *decoder) effective(kubelet *Kubelet, runtime *Runtime, said *nodeSettings) (*Kubelet, *Runtime) {
 	wide := runtime
 	kubelet = override(d, kubeletBlock(), kubelet, &said.Kubelet)

@@ -126,8 +126,9 @@ func plainWord(s string) string { return strings.ReplaceAll(strings.ReplaceAll(s
 // wholeSchema returns the schema, which is built once and shared. Callers must not modify it.
 var wholeSchema = sync.OnceValue(schema)
 
-// elsewhere returns a hint for an attribute or block name that is not valid in b. The hint names
-// the block where it is valid. The result is "" unless exactly one such block is found.
+// The function `elsewhere` returns a hint for an attribute or block name that is not valid in b.
+// The hint names the block where it is valid. The result is "" unless exactly one such block is
+// found.
 func elsewhere(name string, b *block) string {
 	at := placeIn(b, name)
 	if at == "" {

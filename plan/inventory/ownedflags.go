@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// owned describes a component option that kinstall manages and users must not set, with the reason
-// and a hint. An option can often be set both as a flag and in a configuration file. The struct
-// lists both forms, so that both are rejected.
+// The type `owned` describes a component option that kinstall manages and users must not set, with
+// the reason and a hint. An option can often be set both as a flag and in a configuration file. The
+// struct lists both forms, so that both are rejected.
 type owned struct {
 	flag    string   // without dashes; "" if there is no flag
 	setting []string // path in the configuration file; nil if there is no setting

@@ -94,7 +94,8 @@ func (d *decoder) completePKI(pki *PKI) {
 	}
 }
 
-// encryption checks that the block sets either a passphrase, or recipients and an identity.
+// The method encryption checks that the block sets either a passphrase, or recipients and an
+// identity.
 func (r *rules) encryption() {
 	e := r.inv.PKI.Encryption
 	if e == nil || !r.good(&e.Passphrase, &e.Recipients, &e.IdentityFile) {

@@ -96,7 +96,7 @@ func (d *decoder) join(hosts []*hostDecl, pools []*poolDecl) {
 	}
 }
 
-// pools reports each host whose pool does not exist, and each pool that has no hosts.
+// The method pools reports each host whose pool does not exist, and each pool that has no hosts.
 func (r *rules) pools() {
 	pools := map[string]*poolDecl{}
 	misnamed := false

@@ -12,7 +12,7 @@ import (
 // Preparation is the `preparation` block, which configures the hosts' operating system.
 type Preparation struct {
 	SetHostname  bool              // if false (the default), a machine with a different hostname is an error
-	Swap         string            // "off" (default: turned off and kept off) | "keep"
+	Swap         string            // "off" (the default) disables swap permanently; "keep" does not change it
 	MaxClockSkew time.Duration     // maximum clock difference between any two hosts; default 2s
 	Sysctls      map[string]string // the user's kernel settings, in addition to kinstall's own
 }
@@ -30,7 +30,7 @@ func preparationBlock() *block {
 				doc:     "If `true`, kinstall sets each machine's hostname to the host's name, or to its hostname attribute. Otherwise a different hostname is an error.",
 				example: `true`},
 			{name: "swap", kind: choice("off", "keep"), fallback: `"off"`,
-				doc: "`off` disables swap permanently. `keep` does not change it; the kubelet then needs failSwapOn = false."},
+				doc: "`off` disables swap permanently. `keep` does not change swap, and sets failSwapOn = false for the kubelet."},
 			{name: "max_clock_skew", kind: duration(10 * time.Millisecond), fallback: `"2s"`,
 				doc: "The largest allowed difference between the clocks of two hosts."},
 			{name: "sysctls", kind: textMap("map of sysctls", sysctlName, sysctlValue),

@@ -91,7 +91,7 @@ func registryBlock() *block {
 		field: "Registries",
 		attrs: []attr{
 			{name: "mirrors", kind: list("URLs", plainURL("https", "http"), false),
-				doc:     "Mirrors, which the runtime tries in this order before the registry itself, without credentials. Docker supports mirrors only for `docker.io`.",
+				doc:     "Mirrors of the registry. The runtime tries them in this order, and then the registry itself. It sends no credentials to mirrors. Docker supports mirrors only for `docker.io`.",
 				example: `["https://mirror.example.com"]`},
 			{name: "ca_file", kind: filePath(), computed: "the hosts' system CAs",
 				doc:     "Local file with the CA certificates (PEM) that verify the registry.",
@@ -106,8 +106,8 @@ func registryBlock() *block {
 	}
 }
 
-// proxy reports a proxy block that sets no URL. An empty proxy block is allowed in a pool or host,
-// where it turns off the inherited proxy.
+// The method proxy reports a proxy block that sets no URL. An empty proxy block is allowed in a
+// pool or host, where it turns off the inherited proxy.
 func (r *rules) proxy(said *Runtime) {
 	p := said.Proxy
 	if p == nil || !r.good(&p.HTTP, &p.HTTPS) || p.orNone() != nil || said != &r.inv.Runtime && !r.isSet(&p.NoProxy) {

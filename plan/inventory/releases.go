@@ -16,7 +16,8 @@ const (
 	defaultKubeRouter = "2.11.1"
 )
 
-// release holds the facts of one supported Kubernetes minor version.
+// release holds the support period and the component versions of one supported Kubernetes minor
+// version.
 type release struct {
 	minor string
 	// patch is a release that is known to exist. Hints suggest it for an upgrade through this minor
@@ -24,8 +25,9 @@ type release struct {
 	patch string
 	// endOfLife is the last day of support (https://kubernetes.io/releases/).
 	endOfLife string
-	// etcd is the default version. The supported range is from etcdMin to any patch of the minor
-	// version etcdMax. They follow kubeadm's SupportedEtcdVersion and MinExternalEtcdVersion.
+	// These fields are the default version of etcd, the oldest supported version, and the newest
+	// supported minor version. The values follow kubeadm's SupportedEtcdVersion and
+	// MinExternalEtcdVersion.
 	etcd, etcdMin, etcdMax string
 	// containerd is the default version, and containerdMin is the oldest supported minor version.
 	containerd, containerdMin string
@@ -70,8 +72,9 @@ func (inv *Inventory) UpgradeWarnings() []string {
 	return nil
 }
 
-// EtcdBefore returns the oldest version from which etcd can be upgraded to minor, or "" if any
-// patch works (https://etcd.io/docs/latest/upgrades/).
+// EtcdBefore returns the oldest etcd version that can be upgraded to the given minor version. It
+// returns "" if any patch release of the previous minor version can be upgraded
+// (https://etcd.io/docs/latest/upgrades/).
 func EtcdBefore(minor string) string {
 	return map[string]string{"3.6": "3.5.26", "3.7": "3.6.11"}[minor]
 }
@@ -85,8 +88,8 @@ func SupportedMinors() []string {
 	return minors
 }
 
-// releaseOf returns the facts for a Kubernetes version. The minor version after the newest known one
-// gets the facts of the newest.
+// releaseOf returns the entry of releases for a Kubernetes version. A version that is one minor
+// version newer than all entries gets the newest entry.
 func releaseOf(version string) (release, bool) {
 	all := releases()
 	for _, r := range all {
@@ -109,9 +112,12 @@ func PatchOf(minor string) string {
 	return ""
 }
 
-// defaultsFor returns the default versions for a Kubernetes version, which is "" for a cluster
-// without Kubernetes. The lock file shows what an existing cluster runs: it keeps its minor version
-// of containerd if that is newer than the default. Without Kubernetes, it also keeps that of etcd.
+// defaultsFor returns the default component versions for a Kubernetes version. Pass "" for a
+// cluster without Kubernetes.
+//
+// The lock file lists the versions that an existing cluster runs. If it lists a newer minor version
+// of containerd than the default, the cluster keeps that minor version. A cluster without
+// Kubernetes always keeps its minor versions of containerd and etcd.
 func defaultsFor(kubernetes string, lock *Lock) release {
 	defaults, ok := releaseOf(kubernetes)
 	if !ok {

@@ -54,7 +54,7 @@ func rolloutBlock() *block {
 				doc:     "Whether to drain a node before a minor upgrade of its kubelet. Set `false` if PodDisruptionBudgets forbid draining any node, as with some storage systems. Pods then stay on the node during the upgrade.",
 				example: `false`},
 			{name: "drain_timeout", kind: duration(time.Second), fallback: `"5m"`,
-				doc:     "How long to wait until PodDisruptionBudgets allow the eviction of a node's pods and the pods terminate. After the timeout, kinstall cancels the drain and restores the node's previous state.",
+				doc:     "How long to wait for a node to drain. This includes waiting for PodDisruptionBudgets to allow evictions, and for the pods to terminate. After the timeout, kinstall cancels the drain and restores the node's previous state.",
 				example: `"15m"`},
 		},
 	}

@@ -14,7 +14,7 @@ const (
 	RuntimeDocker     = "docker"
 )
 
-// RuntimeKinds are all kinds of runtimes, in the order in which messages list them.
+// RuntimeKinds returns all kinds of runtimes, in the order in which messages list them.
 func RuntimeKinds() []string { return []string{RuntimeContainerd, RuntimeDocker} }
 
 // The cgroup drivers.
@@ -27,7 +27,7 @@ const (
 // Host.Runtime holds the merged settings of one host.
 type Runtime struct {
 	Kind         string // RuntimeContainerd | RuntimeDocker
-	Version      string // the version of containerd or Docker, without v; "" installs Docker from Package
+	Version      string // version of containerd or Docker, without a leading "v"; "" if Docker comes from Package
 	RuncVersion  string
 	CNIVersion   string // version of the CNI plugins
 	SandboxImage string // the pause image
@@ -81,13 +81,13 @@ func runtimeBlock() *block {
 			{name: "runc_version", clusterWide: true, kind: text("version", atLeast("runc", "1.1.0", "")), labels: containerd, fallback: quoted(defaultRunc),
 				doc: "runc's version, without a leading v."},
 			{name: "version", clusterWide: true, kind: text("version", dockerVersion), labels: docker, computed: "the distribution's package",
-				doc:     "Docker Engine version, without a leading v. It installs the upstream static binaries instead of a package. Docker publishes no checksums for them, so pin `docker` in artifacts.sha256 or use a mirror.",
+				doc:     "Docker Engine version, without a leading v. If you set it, kinstall installs the upstream static binaries instead of a package. Docker publishes no checksums for them, so pin `docker` in artifacts.sha256 or use a mirror.",
 				example: `"28.5.1"`},
 			{name: "package", clusterWide: true, kind: text("package", packageName), labels: docker, computed: "`\"docker.io\"`, unless version is set",
 				doc:     "The package that provides Docker Engine and docker.service. For a third-party package such as `docker-ce`, configure its repository on the hosts first.",
 				example: `"docker.io"`},
 			{name: "cri_dockerd_version", clusterWide: true, kind: text("version", atLeast("cri-dockerd", "0.3.0", "")), labels: docker, fallback: quoted(defaultCRIDockerd),
-				doc: "Version of cri-dockerd, which connects kubelets to Docker, without a leading v."},
+				doc: "Version of cri-dockerd, without a leading v. cri-dockerd connects kubelets to Docker."},
 			{name: "cni_version", clusterWide: true, kind: text("version", atLeast("CNI plugins", "1.0.0", "")), fallback: quoted(defaultCNI),
 				doc: "Version of the CNI plugins, without a leading v."},
 			{name: "sandbox_image", clusterWide: true, kind: text("image", imageReference), computed: "the [default for the Kubernetes version](inventory.md#versions)", example: `"registry.k8s.io/pause:3.10.2"`,
@@ -102,7 +102,7 @@ func runtimeBlock() *block {
 				doc:     "Maximum number of log files per container.",
 				example: `5`},
 			{name: "live_restore", kind: boolean(), labels: docker, fallback: "true",
-				doc:     "Keeps containers running while dockerd restarts. Swarm needs false.",
+				doc:     "Keeps containers running while dockerd restarts. Docker Swarm requires `false`.",
 				example: `false`},
 			{name: "settings", kind: settings("runtime's settings", anySettings),
 				doc:     "Merged into containerd's generated config.toml (write TOML tables as objects) or Docker's generated daemon.json.",
@@ -137,7 +137,7 @@ func (d *decoder) cgroupDriver(k *Kubelet, rt *Runtime) string {
 	return CgroupSystemd
 }
 
-// runtime checks that the chosen runtime supports its settings, cgroup driver and
+// The method runtime checks that the chosen runtime supports its settings, cgroup driver and
 // registries.
 func (r *rules) runtime() {
 	rt := &r.inv.Runtime

@@ -59,8 +59,8 @@ func (inv *Inventory) APIServerSANs(h Host) (names []string, addresses []netip.A
 	return slices.Compact(names), slices.Compact(addresses)
 }
 
-// covers reports whether a certificate with these SANs is valid for host. As in crypto/x509, a
-// wildcard matches exactly one label.
+// The function `covers` reports whether a certificate with these SANs is valid for host. As in
+// crypto/x509, a wildcard matches exactly one label.
 func covers(names []string, addresses []netip.Addr, host string) bool {
 	if addr, err := netip.ParseAddr(host); err == nil {
 		return slices.Contains(addresses, addr)

@@ -66,19 +66,19 @@ type block struct {
 	// If block.many is true, the inventory may have several blocks of this type. If block.unique is
 	// also true, their labels must differ.
 	many, unique bool
-	// apart is true if a separate function decodes the block. decoder.nestedBlocks then skips the
-	// block's body.
+	// If block.apart is true, a separate function decodes the block, and decoder.nestedBlocks skips
+	// the block's body.
 	apart bool
-	// overrides is set for the kubelet and runtime blocks inside a pool or host. It points to the
-	// schema of the top-level block whose settings they override.
+	// block.overrides is set for the kubelet and runtime blocks inside a pool or host. It points to
+	// the schema of the top-level block whose settings they override.
 	overrides *block
 	// attrs are the block's attributes, in their conventional order.
 	attrs []attr
 	// blocks describes the blocks that may be nested in this block.
 	blocks []*block
-	// field names the Go struct field that stores this block. If it is "", fieldOf derives the name
-	// from the block's name. The Go field is a struct, a pointer for an optional block, or a slice
-	// of pointers for a repeatable block.
+	// block.field is the name of the Go struct field that stores this block. If it is "", fieldOf
+	// derives it from the block's name. The Go field is a struct, a pointer for an optional block,
+	// or a slice of pointers for a repeatable block.
 	field string
 }
 
@@ -93,16 +93,16 @@ type label struct {
 type attr struct {
 	name string
 	kind kind
-	// field names the Go struct field that stores the attribute. If it is "", fieldOf derives the
-	// name from the attribute's name.
+	// attr.field is the name of the Go struct field that stores the attribute. If it is "", fieldOf
+	// derives it from the attribute's name.
 	field string
 	// fallback is the attribute's fixed default as HCL text, or "" if it has none. If the default
 	// depends on other settings, attr.computed describes it for the documentation.
 	fallback string
 	computed string
 	required bool
-	// kubernetes is true if the attribute is required only in inventories that have a Kubernetes
-	// cluster.
+	// If attr.kubernetes is true, the attribute is required only in inventories that have a
+	// Kubernetes cluster.
 	kubernetes bool
 	// alias is true if the attribute is a shorthand that sets the same Go field as another
 	// attribute, such as key_file for key_files. Resolved does not write aliases.
@@ -122,12 +122,12 @@ type attr struct {
 	example     string // an example value as HCL text; if "", attr.fallback is shown instead
 }
 
-// shown returns the attribute's example value for documentation and error messages. If there is no
-// example, it returns the default.
+// The method `shown` returns the attribute's example value for documentation and error messages. If
+// there is no example, it returns the default.
 func (a attr) shown() string { return cmp.Or(a.example, a.fallback) }
 
-// at returns a pointer to the attribute's field in target. The pointer is also the attribute's key
-// in decoder.src and decoder.bad.
+// The method `at` returns a pointer to the attribute's field in target. The pointer is also the
+// attribute's key in decoder.src and decoder.bad.
 func (a attr) at(target any) any {
 	return fieldOf(target, a.name, a.field).Addr().Interface()
 }
@@ -146,8 +146,8 @@ func fieldOf(target any, name, path string) reflect.Value {
 	return v.FieldByNameFunc(func(field string) bool { return token.IsExported(field) && strings.EqualFold(field, name) })
 }
 
-// written returns pointers to the decoded structs of all blocks of type b. The argument is the
-// decoded struct of the enclosing block.
+// The method `written` returns pointers to the decoded structs of all blocks of type b. The
+// argument is the decoded struct of the enclosing block.
 func (b *block) written(outer any) []any {
 	field := fieldOf(outer, b.name, b.field)
 	switch field.Kind() {
@@ -166,8 +166,8 @@ func (b *block) written(outer any) []any {
 	return all
 }
 
-// add returns a pointer to the struct that a new block of type b is decoded into, and allocates
-// that struct if necessary. The argument is the decoded struct of the enclosing block.
+// The method `add` returns a pointer to the struct that a new block of type b is decoded into, and
+// allocates that struct if necessary. The argument is the decoded struct of the enclosing block.
 func (b *block) add(outer any) any {
 	field := fieldOf(outer, b.name, b.field)
 	switch field.Kind() {
@@ -187,8 +187,8 @@ func (b *block) labelOf(target any) *string {
 	return fieldOf(target, b.label.name, b.label.field).Addr().Interface().(*string)
 }
 
-// has reports whether the attribute is allowed in a decoded block. That can depend on the block's
-// label: for example, `backend` is allowed only in `network "flannel"`.
+// The method `has` reports whether the attribute is allowed in a decoded block. That can depend on
+// the block's label: for example, `backend` is allowed only in `network "flannel"`.
 func (b *block) has(a attr, target any) bool {
 	if len(a.labels) == 0 || b.label == nil {
 		return true // a runtime block in a pool or host has no label; rules.foreignToRuntime checks it later
@@ -259,7 +259,7 @@ func (b *block) blockNames() []string {
 	return names
 }
 
-// where names the block in a message: "in the block etcd".
+// The method `where` names the block in a message: "in the block etcd".
 func (b *block) where() string {
 	if b.place != "" {
 		return b.place
@@ -267,7 +267,7 @@ func (b *block) where() string {
 	return "in the block " + b.name
 }
 
-// form shows how the block is written: `load_balancer "KIND"`.
+// The method form shows how the block is written: `load_balancer "KIND"`.
 func (b *block) form() string {
 	if b.label == nil {
 		return b.name

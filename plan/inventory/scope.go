@@ -66,10 +66,10 @@ func tooLarge(v cty.Value, at hcl.Range) *problem {
 	return tooMuch.at(&at, "The result has more than %d MiB, more than %d elements in a list, or more than %d levels of nesting.", maxValue>>20, maxElements, maxNesting)
 }
 
-// fits reports whether a value is within the size limits. It subtracts the value's size from the
-// remaining budget in *left, and stops as soon as the budget is negative. Stopping early matters: a
-// value can contain the same element many times, so visiting all of it could take very long even if
-// it uses little memory.
+// The function `fits` reports whether a value is within the size limits. It subtracts the value's
+// size from the remaining budget in *left, and stops as soon as the budget is negative. Stopping
+// early matters: a value can contain the same element many times, so visiting all of it could take
+// very long even if it uses little memory.
 func fits(v cty.Value, left *int, depth int) bool {
 	*left -= 64
 	if *left < 0 || depth > maxNesting {
@@ -102,8 +102,8 @@ func fits(v cty.Value, left *int, depth int) bool {
 	return *left >= 0
 }
 
-// references reports an error for each unknown variable, local value or function in the expression.
-// It returns true if there is none.
+// The method `references` reports an error for each unknown variable, local value or function in
+// the expression. It returns true if there is none.
 func (d *decoder) references(expr hclsyntax.Expression, sc scope) bool {
 	ok := true
 	for _, t := range expr.Variables() {

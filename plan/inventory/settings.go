@@ -97,8 +97,8 @@ func plainValue(v cty.Value) (any, *problem) {
 	return nil, problemf(wrongType, "A value of type %s can't be written into a configuration file.", typeName(t))
 }
 
-// anySettings is a validator that accepts any settings. The runtime block uses it because the valid
-// settings depend on the chosen runtime; checkRuntime validates them later.
+// anySettings is a validator that accepts any settings. It is used for the values of Helm charts,
+// and for runtime.settings, which checkRuntime validates later, when the runtime is known.
 func anySettings(map[string]any) []*problem { return nil }
 
 func checkSettings(m map[string]any, t reflect.Type, owned []owned) []*problem {

@@ -36,7 +36,7 @@ type Signer struct {
 	Place string // position of the block in the inventory, as FILE:LINE
 }
 
-// SignerOf returns the external signer of a CA, or nil if the CA's key is in Dir.
+// SignerOf returns the external signer of a CA, or nil if the CA's key is stored in pki.dir.
 func (p PKI) SignerOf(ca string) *Signer {
 	for _, s := range p.Signers {
 		if slices.Contains(s.Authorities, ca) {
@@ -62,7 +62,7 @@ func signerBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "authorities", kind: list("CAs", oneOf(signedAuthorities()...), false), fallback: `["kubernetes", "etcd", "front-proxy"]`,
-				doc:     "The CAs that this signer signs for. kinstall always keeps the service account signing key, which is not a CA.",
+				doc:     "The CAs that this signer signs for. The service account signing key is not a CA, so it always stays in pki.dir.",
 				example: `["kubernetes"]`},
 			{name: "url", kind: text("URL", plainURL("https", "http")), labels: cfssl,
 				doc:     "The server's URL, without /api.",
@@ -71,7 +71,7 @@ func signerBlock() *block {
 				doc:     "The server's signing profile, which sets key usages and lifetime. It must allow \"server auth\" and \"client auth\", and its lifetime must exceed cert_renew_before.",
 				example: `"kubernetes"`},
 			{name: "auth_key_file", kind: filePath(), labels: cfssl,
-				doc:     "Local file with the hexadecimal key from the server's auth_keys. Only you may have read access to it.",
+				doc:     "Local file with the hexadecimal key from the server's auth_keys. The file must not be readable by other users.",
 				example: `"secrets/cfssl.key"`},
 			{name: "ca_file", kind: filePath(), labels: cfssl, computed: "the system's CAs",
 				doc:     "Local file with the CA certificates (PEM) that verify an https url.",
@@ -86,7 +86,7 @@ func signerBlock() *block {
 	}
 }
 
-// signers checks that each signer is complete, and that each CA has at most one signer.
+// The method signers checks that each signer is complete, and that each CA has at most one signer.
 func (r *rules) signers() {
 	taken := map[string]*Signer{}
 	for _, s := range r.inv.PKI.Signers {

@@ -81,8 +81,8 @@ func (d *decoder) parseHCL(src []byte, path string) *hclsyntax.Body {
 
 var heredocWithBlanks = regexp.MustCompile(`^<<-?\w+[ \t]`)
 
-// unreadable takes the result of reading a file. It returns a problem if the read failed or the
-// file is too large, and otherwise nil.
+// The function unreadable takes the result of reading a file. It returns a problem if the read
+// failed or the file is too large, and otherwise nil.
 func unreadable(path string, src []byte, err error) *problem {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

@@ -14,11 +14,11 @@ type SSH struct {
 	Address     string        // IP address or name to connect to; set only for a host; "" means Host.Address
 	User        string        // default "root"
 	Port        int           // default 22
-	KeyFiles    []string      // "~" expanded, absolute
+	KeyFiles    []string      // absolute paths of private keys
 	Agent       bool          // use SSH_AUTH_SOCK; default: true when no key file is given
 	KnownHosts  string        // absolute; default ~/.ssh/known_hosts
 	Fingerprint string        // "SHA256:…" of the host key; set only for a host
-	Become      bool          // run privileged work through sudo -n; default: User is not root
+	Become      bool          // run privileged commands with sudo; default: true unless User is root
 	Bastion     *Bastion      // jump host, or nil
 	Timeout     time.Duration // timeout of one connection attempt; default 10s
 	Defaulted   Defaulted

@@ -74,25 +74,25 @@ func stepBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "hosts", kind: list("host names", hostName, false), computed: "any",
-				doc:     "Selects these hosts.",
+				doc:     "The step runs on these hosts.",
 				example: `["huashan"]`},
 			{name: "roles", kind: roleList(), computed: "any",
-				doc:     "Selects the hosts that have one of these roles.",
+				doc:     "The step runs on the hosts that have at least one of these roles.",
 				example: `["worker"]`},
 			{name: "labels", kind: textMap("map of labels", labelKey, labelValue), computed: "any",
-				doc:     "Selects the hosts that have all of these labels in the inventory. Without hosts, roles and labels, the step runs on all hosts.",
+				doc:     "The step runs on the hosts that have all of these labels in the inventory. Without hosts, roles and labels, the step runs on all hosts.",
 				example: `{ zone = "north" }`},
 			{name: "count", kind: number(1, 1000), computed: "all",
 				doc:     "Runs the step on only this many of the selected hosts. The lock file records the choice. The step moves to another host when its host is drained or removed.",
 				example: `2`},
 			{name: "spread", kind: text("label key", anyLabelKey),
-				doc:     "With `count`: chooses the hosts as evenly as possible across the values of this label.",
+				doc:     "A label key. With `count`, kinstall spreads the chosen hosts as evenly as possible across the values of this label.",
 				example: `"zone"`},
 			{name: "before", kind: choice(Phases()...),
-				doc:     "On the step's hosts, this phase and all later phases wait for the step.",
+				doc:     "Runs the step before this phase of the apply. On the step's hosts, this phase and all later phases wait for the step.",
 				example: `"etcd"`},
 			{name: "after", kind: choice(Phases()[1:]...),
-				doc:     "The step waits for this phase. Without `before` and `after`, it runs in parallel with the cluster's own changes.",
+				doc:     "Runs the step after this phase of the apply. Without `before` and `after`, the step runs in parallel with the cluster's own changes.",
 				example: `"addons"`},
 			{name: "packages", kind: list("packages", packageName, false),
 				doc:     "Packages to install from the hosts' distribution.",
@@ -104,10 +104,10 @@ func stepBlock() *block {
 				doc:     "Permissions of the files. Plans don't show the content of files that are not world-readable.",
 				example: `"0600"`},
 			{name: "secret", kind: text("path on the hosts", hostPath),
-				doc:     "Path on the hosts of a generated random secret. It is the same on all of the step's hosts, and only its owner can read it. The first apply generates it and stores it in `pki/`.",
+				doc:     "Path on the hosts where kinstall writes a random secret. The secret is the same on all of the step's hosts, and only the file's owner can read it. The first apply generates the secret and stores it in `pki/`.",
 				example: `"/etc/docker/registry/secret"`},
 			{name: "certificate", kind: text("path on the hosts, with .crt", certificatePath),
-				doc:     "Path on the hosts of a TLS certificate for your own server. The CA `kubernetes` signs it, and `apply` renews it. The key has the same path, with the extension `.key`.",
+				doc:     "Path on the hosts where kinstall writes a TLS certificate for your own server. The CA `kubernetes` signs it, and `apply` renews it. The key has the same path, with the extension `.key`.",
 				example: `"/etc/docker/registry/tls.crt"`},
 			{name: "cert_sans", kind: list("names and addresses", certName, false),
 				doc:     "SANs of the certificate, in addition to the host's name and address. You can't use names of the Kubernetes API.",
@@ -116,7 +116,7 @@ func stepBlock() *block {
 				doc:     "A data directory for the unit. It is kept when the step is removed.",
 				example: `"/srv/registry"`},
 			{name: "user", kind: text("login name", login), fallback: `"root"`,
-				doc:     "Owner of the secret, the certificate's key and the directory. The group has the same name. If neither the host nor a package provides the user, kinstall creates a system user.",
+				doc:     "Owner of the secret, the certificate's key and the directory. The owning group has the same name as the user. If neither the host nor a package provides the user, kinstall creates a system user.",
 				example: `"docker-registry"`},
 			{name: "unit", kind: text("unit", unitName),
 				doc:     "A systemd unit to enable and start. When one of the files changes, kinstall restarts the unit on one host at a time.",
@@ -137,7 +137,7 @@ func stepBlock() *block {
 	}
 }
 
-// steps reports empty steps, conflicting attributes and unknown hosts.
+// The method steps reports empty steps, conflicting attributes and unknown hosts.
 func (r *rules) steps() {
 	for _, s := range r.inv.Steps {
 		if r.good(&s.Packages, &s.Files, &s.Sysctls, &s.Secret, &s.Certificate, &s.Directory, &s.Unit, &s.Run) && len(s.Packages)+len(s.Files)+len(s.Sysctls) == 0 && s.Secret+s.Certificate+s.Directory+s.Unit+s.Run == "" {

@@ -42,8 +42,8 @@ func (r *rules) hasPods(s stack) bool { return s.pods.IsValid() && r.good(s.pods
 
 func (r *rules) hasServices(s stack) bool { return s.services.IsValid() && r.good(s.services) }
 
-// families checks that host addresses, the pod network and the service network have the same IP
-// family. They must match because an API server advertises its host's address as a Service
+// The method families checks that host addresses, the pod network and the service network have the
+// same IP family. They must match because an API server advertises its host's address as a Service
 // endpoint, and because routes to pods use host addresses as next hops.
 func (r *rules) families() {
 	c := &r.inv.Cluster

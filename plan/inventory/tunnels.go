@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// tunnels checks that tunnel addresses are unique IPv4 addresses outside the pod and service
-// networks.
+// The method tunnels checks that tunnel addresses are unique IPv4 addresses outside the pod and
+// service networks.
 func (r *rules) tunnels() {
 	c, n := &r.inv.Cluster, &r.inv.Network
 	ends := map[netip.Addr]*hostDecl{}

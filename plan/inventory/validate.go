@@ -77,8 +77,8 @@ func (r *rules) subject(ptr, target any, path ...any) *hcl.Range {
 	return nil
 }
 
-// of returns the source range that an error about a host's field should point to. That is the
-// field's value or, if the field is unset, the header of the host block.
+// The method `of` returns the source range that an error about a host's field should point to. That
+// is the field's value or, if the field is unset, the header of the host block.
 func (r *rules) of(h *hostDecl, ptr any, path ...any) *hcl.Range {
 	if o, ok := r.src[ptr]; ok {
 		return o.at(path...)
@@ -96,8 +96,8 @@ func (r *rules) eitherOf(first, second any) *hcl.Range {
 	return r.subject(second, &r.inv.Cluster)
 }
 
-// elsewhere returns a suffix for messages that says where a field is set: " (FILE:LINE)", or " (the
-// default)" if the inventory does not set it.
+// The method `elsewhere` returns a suffix for messages that says where a field is set: "
+// (FILE:LINE)", or " (the default)" if the inventory does not set it.
 func (r *rules) elsewhere(ptr any) string {
 	if at := r.place(ptr); at != "" {
 		return fmt.Sprintf(" (%s)", at)
@@ -128,8 +128,8 @@ func (r *rules) rolesKnown() bool {
 	return !r.hostsUnknown && !slices.ContainsFunc(r.hosts, func(h *hostDecl) bool { return !r.good(&h.Roles) })
 }
 
-// standalone reports whether the inventory has no Kubernetes cluster, but only hosts with the role
-// "container". Hosts with the role "etcd" are also allowed if the network is flannel.
+// The method standalone reports whether the inventory has no Kubernetes cluster, but only hosts
+// with the role "container". Hosts with the role "etcd" are also allowed if the network is flannel.
 func (r *rules) standalone() bool {
 	return r.rolesKnown() && r.inv.LoadBalancer == nil && len(r.with(RoleContainer)) > 0 &&
 		!slices.ContainsFunc(r.hosts, func(h *hostDecl) bool {
@@ -139,9 +139,9 @@ func (r *rules) standalone() bool {
 		})
 }
 
-// kubernetes reports missing attributes that Kubernetes requires. If flannel stores its subnets in
-// the Kubernetes API, it also rejects hosts with the role "container", because they are not
-// Kubernetes nodes.
+// The method kubernetes reports missing attributes that Kubernetes requires. If flannel stores its
+// subnets in the Kubernetes API, it also rejects hosts with the role "container", because they are
+// not Kubernetes nodes.
 func (r *rules) kubernetes() {
 	if !r.standalone() {
 		r.report(r.forKubernetes...)

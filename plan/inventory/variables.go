@@ -40,7 +40,7 @@ func variableBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "type", kind: kind{name: "type"}, computed: "the type of a string, number or bool default; otherwise any",
-				doc: "string, number, bool, any, list(…), set(…), map(…), object({…}) or tuple([…]).", example: `list(string)`},
+				doc: "The variable's type: string, number, bool, any, list(…), set(…), map(…), object({…}) or tuple([…]).", example: `list(string)`},
 			{name: "default", kind: kind{name: "any"},
 				doc: "The value when none is given. Without a default, a value must be given.", example: `3`},
 			{name: "description", kind: kind{name: "string"},
@@ -71,8 +71,8 @@ type variable struct {
 	misspelt    bool // true if the block has an unknown attribute that looks like a misspelling of `default`
 }
 
-// given is the value supplied for a variable: text from the command line or the environment, or a
-// value from a variables file.
+// The type `given` is the value supplied for a variable: text from the command line or the
+// environment, or a value from a variables file.
 type given struct {
 	text  string
 	value *cty.Value

@@ -31,7 +31,7 @@ func versionText(s string) *problem {
 // and watches (GHSA-xg4h-6gfc-h4m8). In 3.5, a client that fills the database bypasses all roles.
 func EtcdKeepsRoles(version string) bool { return CompareVersions(version, "3.6.14") >= 0 }
 
-// MinorOf cuts "1.38.3" or "1.38.0-rc.0" to "1.38".
+// MinorOf returns the minor version: "1.38" for both "1.38.3" and "1.38.0-rc.0".
 func MinorOf(version string) string {
 	version, _, _ = strings.Cut(version, "-")
 	return version[:max(0, strings.LastIndexByte(version, '.'))]
@@ -48,7 +48,8 @@ func CompareVersions(a, b string) int {
 }
 
 // versionNumbers returns major, minor and patch, and then the stage and number of a pre-release.
-// The stages are negative. A missing or invalid part is zero.
+// The stages alpha, beta and rc are negative, so that they sort before the release. A missing or
+// invalid part is zero.
 func versionNumbers(version string) (numbers [5]int) {
 	version, suffix, _ := strings.Cut(version, "-")
 	for i, part := range strings.SplitN(version, ".", 3) {
@@ -87,8 +88,8 @@ var (
 		"Upgrade the cluster, one minor version at a time.")
 )
 
-// versions checks that the Kubernetes version is tested and maintained, and that it supports the
-// version of containerd.
+// The method versions checks that the Kubernetes version is tested and maintained, and that it
+// supports the version of containerd.
 func (r *rules) versions() {
 	cluster, rt := &r.inv.Cluster, &r.inv.Runtime
 	release, ok := releaseOf(cluster.Version)
@@ -114,7 +115,7 @@ func (r *rules) versions() {
 func etcdFits(etcd, kubernetes string) *problem {
 	r, ok := releaseOf(kubernetes)
 	if !ok {
-		return nil // reported at the Kubernetes version
+		return nil // the unsupported Kubernetes version is reported separately
 	}
 	if CompareVersions(etcd, r.etcdMin) < 0 || CompareVersions(MinorOf(etcd), r.etcdMax) > 0 {
 		return problemf(unsupportedVersion, "etcd %s is not compatible with Kubernetes %s: expected %s or newer, up to %s.", etcd, kubernetes, r.etcdMin, r.etcdMax).
@@ -123,7 +124,8 @@ func etcdFits(etcd, kubernetes string) *problem {
 	return nil
 }
 
-// atLeast accepts first and newer versions with the same major number.
+// atLeast returns a validator that accepts the given minimum version, and newer versions with the
+// same major number.
 func atLeast(what, first, why string) grammar {
 	return func(s string) *problem {
 		if f := versionText(s); f != nil {

@@ -62,8 +62,8 @@ func (r *rules) virtualAddress() {
 	}
 }
 
-// holding returns a pointer to h.Address if that equals the given address, and otherwise a pointer
-// to h.AddressV6.
+// The function `holding` returns a pointer to h.Address if that equals the given address, and
+// otherwise a pointer to h.AddressV6.
 func holding(h *hostDecl, address netip.Addr) *netip.Addr {
 	if h.Address == address {
 		return &h.Address
