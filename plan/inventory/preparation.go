@@ -63,8 +63,14 @@ func (inv *Inventory) ContainerSysctls() []Sysctl {
 // KubeletSysctls returns the kernel settings that a kubelet with protectKernelDefaults requires. It
 // returns nil if that option is off, because the kubelet then sets them itself.
 func (inv *Inventory) KubeletSysctls(k *Kubelet) []Sysctl {
-	protects, err := strconv.ParseBool(k.Args["protect-kernel-defaults"])
-	if inv.Cluster.Hardening != HardeningCIS || k.Settings["protectKernelDefaults"] == false || err == nil && !protects {
+	protects := inv.Cluster.Hardening == HardeningCIS
+	if setting, set := k.Settings["protectKernelDefaults"].(bool); set {
+		protects = setting
+	}
+	if flag, err := strconv.ParseBool(k.Args["protect-kernel-defaults"]); err == nil {
+		protects = flag
+	}
+	if !protects {
 		return nil
 	}
 	return []Sysctl{
