@@ -449,7 +449,7 @@ func (p *parser) images(set fact.Set, queries []fact.Query) {
 	digests := map[string]string{}
 	if observable {
 		table := lines(text)
-		if table[0] != "observable" || len(table) > 1 && !strings.HasPrefix(table[1], "REF") {
+		if len(table) == 0 || table[0] != "observable" || len(table) > 1 && !strings.HasPrefix(table[1], "REF") {
 			p.fail("images", fmt.Sprintf("unexpected answer %s", excerpt(text)))
 			return
 		}

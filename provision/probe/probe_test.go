@@ -721,6 +721,11 @@ func TestParseImages(t *testing.T) {
 			t.Errorf("%q (-want +got):\n%s", text, diff)
 		}
 	}
+	p := parser{answers: map[string]answer{"images": {}}, used: map[string]bool{}}
+	p.images(fact.NewSet(fact.Host{}), []fact.Query{{Kind: fact.KindImage, Name: ref}})
+	if len(p.errs) != 1 {
+		t.Errorf("an empty answer: got errors %v, want one", p.errs)
+	}
 }
 
 func TestHost(t *testing.T) {
