@@ -187,6 +187,7 @@ func (r *rules) mountedFiles() {
 	}{
 		{"API servers", &r.inv.APIServer, []string{"/etc/ssl/certs", "/etc/kubernetes/pki"}},
 		{"Controller managers", &r.inv.ControllerManager, []string{"/etc/ssl/certs", "/etc/kubernetes/pki/ca.crt", "/etc/kubernetes/pki/ca.key", "/etc/kubernetes/pki/client-ca.crt"}},
+		{"Schedulers", &r.inv.Scheduler, []string{"/etc/ssl/certs", "/etc/kubernetes/pki"}},
 	} {
 		c := program.block
 		if !r.pathsKnown(c) {

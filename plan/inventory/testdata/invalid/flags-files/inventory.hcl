@@ -18,6 +18,10 @@ controller_manager {
   }
 }
 
+scheduler {
+  args = { "tls-cert-file" = "/srv/scheduler.crt" }
+}
+
 host "kunlun" {
   address = "10.0.0.1"
   roles   = ["etcd", "master"]
