@@ -13,6 +13,7 @@ import (
 // iptables. flannel does not call iptables when its packet filter management is disabled.
 func flannelPiece(v Versions) piece {
 	const module = "github.com/flannel-io/flannel"
+	const sdk = "github.com/tencentcloud/tencentcloud-sdk-go/tencentcloud/"
 	version := "v" + v.Flannel
 	program := module + "/releases/download/" + version + "/flanneld-" + goarch
 	tag := "ghcr.io/flannel-io/flannel:" + version
@@ -21,12 +22,12 @@ func flannelPiece(v Versions) piece {
 		Programs: []string{module},
 		X:        map[string]string{module + "/pkg/version.Version": version},
 		CGO:      true,
-		// Use another version of this SDK, because the version that flannel requires is not
-		// available from a module proxy.
-		Replace: []replacement{{
-			Old: "github.com/tencentcloud/tencentcloud-sdk-go/tencentcloud/common",
-			New: moduleVersion{"github.com/tencentcloud/tencentcloud-sdk-go/tencentcloud/common", "v1.3.103"},
-		}},
+		// Use older versions of this SDK, because the versions that flannel requires are not
+		// available from every module proxy. Only a backend that kinstall does not use needs it.
+		Replace: []replacement{
+			{Old: sdk + "common", New: moduleVersion{sdk + "common", "v1.3.103"}},
+			{Old: sdk + "vpc", New: moduleVersion{sdk + "vpc", "v1.3.75"}},
+		},
 	}
 	return piece{
 		name: "flannel", version: v.Flannel, recipe: build,
