@@ -122,12 +122,8 @@ func TestMajorityLost(t *testing.T) {
 		t.Error(err)
 	}
 	f.step(plan.Cluster, named("of the cluster"))
-	report, _ := f.executor().Apply(t.Context(), &plan.Delta{Plan: f.plan()})
-	if report.Count(Finished) != 0 {
-		t.Errorf("outcomes %v", outcomes(report))
-	}
-	if err := f.MayChangeCluster(); !errors.As(err, new(*fleet.LockLostError)) {
-		t.Errorf("the cluster's own: %v", err)
+	if _, err := f.executor().newTask(t.Context(), plan.Item{Step: &f.steps[0]}); !errors.As(err, new(*fleet.LockLostError)) {
+		t.Errorf("a cluster-wide step: %v", err)
 	}
 }
 
