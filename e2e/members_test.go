@@ -270,6 +270,15 @@ func (m *members) quorum(t *testing.T) {
 	for _, host := range []string{"wudang", "huashan"} {
 		m.ssh(t, host, "mv /var/lib/etcd/kept /var/lib/etcd/member")
 	}
+	// etcd exits if its periodic cleanup of old files finds no data directory. systemd restarts it.
+	for _, host := range []string{"wudang", "huashan"} {
+		eventually(t, time.Minute, "etcd runs on "+host, func() string {
+			if state := m.ssh(t, host, "systemctl is-active etcd.service || true"); state != "active" {
+				return "etcd.service is " + state
+			}
+			return ""
+		})
+	}
 	m.settled(t, "shaolin", "wudang", "huashan")
 }
 
