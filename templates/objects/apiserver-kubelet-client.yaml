@@ -1,6 +1,6 @@
-# Lets the API servers' client certificate do what kubelets ask about by webhook:
-# logs, exec, port-forward, metrics. Certificates in the group system:masters
-# would need no binding, and could not be reined in.
+# Authorizes the API servers to use the kubelet API for logs, exec, port-forward and
+# metrics. A certificate in the group system:masters would need no binding, but its
+# permissions could not be restricted or revoked.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:

@@ -50,7 +50,7 @@ metadata:
     kubernetes.io/cluster-service: "true"
     kubernetes.io/name: CoreDNS
 spec:
-  # clusterIP, with two families clusterIPs
+  # clusterIP, and clusterIPs in a dual-stack cluster
   selector:
     k8s-app: kube-dns
   ports:

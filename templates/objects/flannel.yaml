@@ -37,8 +37,8 @@ metadata:
   namespace: kube-system
 # data: net-conf.json
 ---
-# The CNI configuration is kinstall's own, with each node's subnet in it: flannel
-# carries packets between the nodes and does nothing else.
+# flannel only forwards packets between nodes. kinstall writes the CNI configuration
+# with each node's subnet.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:

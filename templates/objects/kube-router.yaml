@@ -6,7 +6,7 @@ metadata:
   name: kube-router
   namespace: kube-system
 ---
-# It looks at services, too, whatever it is told to do.
+# kube-router watches Services even when its service proxy is off.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -35,8 +35,8 @@ subjects:
   name: kube-router
   namespace: kube-system
 ---
-# kube-router enforces network policies and does nothing else: routes are the network's,
-# services kube-proxy's.
+# kube-router only enforces network policies. The pod network manages routes, and
+# kube-proxy manages Services.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -70,8 +70,8 @@ spec:
         - --run-firewall=true
         - --run-router=false
         - --run-service-proxy=false
-        # As often as hosts look whether their own rules are there: those would let all
-        # packets through if they came first.
+        # Sync as often as hosts restore kinstall's own rules. If those rules came before
+        # kube-router's rules, they would accept all packets.
         - --iptables-sync-period=1m0s
         # --service-cluster-ip-range: the service network
         env:
@@ -80,7 +80,7 @@ spec:
             fieldRef:
               fieldPath: spec.nodeName
         # KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT: the endpoint
-        # It is ready when its rules are there.
+        # The pod is ready when its rules are installed.
         startupProbe:
           exec:
             command: [iptables, -w, -n, -L, KUBE-ROUTER-FORWARD]
@@ -106,7 +106,7 @@ spec:
         - name: lock
           mountPath: /run/xtables.lock
       volumes:
-      # Of all who change rules with the older variant of iptables.
+      # All programs that use legacy iptables share this lock file.
       - name: lock
         hostPath:
           path: /run/xtables.lock

@@ -1,5 +1,5 @@
-# A node may renew its own certificate: the controller manager approves of requests
-# by a node for the very name by which it is known.
+# Lets a node renew its client certificate. The controller manager approves a CSR if a
+# node requests a certificate for its own name.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
@@ -13,7 +13,7 @@ subjects:
   kind: Group
   # name
 ---
-# Who has a token of an apply may ask for a certificate ...
+# Lets the holder of a bootstrap token from kinstall create a CSR.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
@@ -27,7 +27,7 @@ subjects:
   kind: Group
   # name
 ---
-# ... and gets one, as a node.
+# Approves those CSRs automatically, if they request a node client certificate.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:

@@ -34,7 +34,7 @@ spec:
       labels:
         k8s-app: network-check
     spec:
-      # A node under pressure takes and keeps it, too.
+      # This priority keeps the pod on a node that is under resource pressure.
       priorityClassName: system-node-critical
       automountServiceAccountToken: false
       enableServiceLinks: false
