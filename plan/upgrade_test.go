@@ -85,7 +85,7 @@ func TestUpgradeEdges(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			target := inv.Cluster.Version
-			inv.Cluster.Version = "1.35.4"
+			inv.Cluster.Version = fmt.Sprintf("1.%d.0", inventory.MinorsBetween("1.0.0", target)-1)
 			w := living(t, inv)
 			inv.Cluster.Version = target
 			p := compileWith(t, inv, modelCA())

@@ -21,7 +21,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclwrite"
 )
 
-var update = flag.Bool("update", false, "rewrite golden files and docs/inventory*.md")
+var update = flag.Bool("update", false, "rewrite golden files and docs/reference/inventory*.md")
 
 // The type `virtual` is an in-memory file system. Its paths are the same on every machine.
 type virtual map[string]string
@@ -262,6 +262,7 @@ func TestInvalidInventories(t *testing.T) {
 	// These classes need input that can't be stored in a testdata folder. Other tests cover them.
 	elsewhere := map[*problemClass]bool{fileUnreadable: true, fileTooLarge: true, nestedTooDeep: true, tooMuch: true}
 	elsewhere[singlePoint] = true // this class is reported only with Options.Availability
+	elsewhere[endOfLife] = true   // this class is reported only with Options.Now
 	for _, e := range problemClasses {
 		if !seen[e.summary] && !elsewhere[e] {
 			t.Errorf("no case for %q", e.summary)
