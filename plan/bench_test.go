@@ -74,7 +74,7 @@ var largeNetworks = []struct{ name, block string }{
 
 func large(t testing.TB, workers int, network string) *inventory.Inventory {
 	t.Helper()
-	text := strings.Replace(largeText(workers, network), ":8443", ":8443", 1)
+	text := largeText(workers, network)
 	inv, _, diags := inventory.Load("/inventories/large.hcl", inventory.Options{HomeDir: "/home/user", ReadFile: func(p string) ([]byte, error) {
 		if strings.HasSuffix(p, ".lock.hcl") {
 			return nil, fs.ErrNotExist

@@ -253,11 +253,11 @@ type Summary struct {
 	HostsUnchanged int `json:"hosts_unchanged"`
 	Hosts          int `json:"hosts"`
 	Unreachable    int `json:"unreachable"`
-	// The field Later is the number of changes that wait for unreachable hosts.
+	// The number of changes that wait for unreachable hosts.
 	Later int `json:"later"`
-	// These fields count the changes that belong to no host. The field Cluster counts changes to
-	// Kubernetes objects and etcd keys. The field Operator counts changes on the local machine.
-	Cluster  int `json:"cluster"`
+	// The number of changes to Kubernetes objects and etcd keys. They belong to no host.
+	Cluster int `json:"cluster"`
+	// The number of changes on the local machine.
 	Operator int `json:"operator"`
 }
 

@@ -16,7 +16,7 @@ type HealthFinding struct {
 	Host    string `json:"host"` // or "(cluster)"
 	Summary string `json:"summary"`
 	Hint    string `json:"hint,omitempty"`
-	// The field Unknown is true if the check could not run. The summary says why.
+	// True if the check could not run. The summary says why.
 	Unknown bool `json:"unknown,omitempty"`
 	// Repair is the step of this plan that repairs the defect, if there is one.
 	Repair StepID `json:"repair,omitempty"`

@@ -553,7 +553,7 @@ func (w *world) converge(t *rapid.T, p *Plan, bad string) {
 		}
 	}
 	if bad == "" {
-		t.Fatalf("after %d runs without onPanic: %s", most, strings.Join(changes(w.diff(t, p)), "\n"))
+		t.Fatalf("after %d runs without faults: %s", most, strings.Join(changes(w.diff(t, p)), "\n"))
 	}
 }
 

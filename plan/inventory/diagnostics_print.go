@@ -239,7 +239,7 @@ func shortValue(v cty.Value) string {
 	case t == cty.Bool:
 		return strconv.FormatBool(v.True())
 	case t.IsCollectionType() || t.IsTupleType() || t.IsObjectType():
-		return fmt.Sprintf("%s of %s", strings.TrimPrefix(typeName(t), "a"), english.Count(v.LengthInt(), "element"))
+		return fmt.Sprintf("%s of %s", typeName(t), english.Count(v.LengthInt(), "element"))
 	default:
 		return typeName(t)
 	}

@@ -235,13 +235,13 @@ var (
 		"Rename the host, or give the role \"etcd\" to another host.")
 	openEtcd = newClass(hcl.DiagWarning, "Every node can read all secrets",
 		"Each host has an etcd client certificate for the pod network's data, and any certificate grants full access to etcd.",
-		"Remove access from the etcd block. The network's certificate then grants access only to the network's data.")
+		"Remove the attribute access from the etcd block. The network's certificate then grants access only to the network's data.")
 	leakyEtcd = newClass(hcl.DiagWarning, "etcd roles can be bypassed",
 		"This version of etcd has known vulnerabilities that let a client bypass its role.",
 		"Use etcd 3.6.14 or newer.")
 	noBackups = newClass(hcl.DiagWarning, "No etcd backups",
 		"Scheduled etcd snapshots are off. You can't restore the cluster's data if it is lost or deleted by mistake.",
-		"Remove enabled from the backup block, or take snapshots yourself, for example with `kinstall backup`.")
+		"Remove the attribute enabled from the backup block, or take snapshots yourself, for example with `kinstall backup`.")
 	backupInData = newClass(hcl.DiagError, "Backup directory overlaps etcd's data",
 		"The backup directory is inside etcd's data directory, or the reverse. Damage to one would also affect the other.",
 		"Use a dedicated directory for snapshots, like \"/var/lib/etcd-backups\".")

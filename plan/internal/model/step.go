@@ -118,7 +118,7 @@ type AddressRow struct {
 	PodSubnet string `json:"pod_subnet"`
 	Bridge    string `json:"bridge_address"`
 	Routes    int    `json:"routes"`
-	// These fields are set only in a dual-stack cluster.
+	// The IPv6 address and pod subnet are set only in a dual-stack cluster.
 	AddressV6   string `json:"address_v6,omitempty"`
 	PodSubnetV6 string `json:"pod_subnet_v6,omitempty"`
 	BridgeV6    string `json:"bridge_address_v6,omitempty"`

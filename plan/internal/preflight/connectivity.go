@@ -128,7 +128,7 @@ if [ "$#" -gt 0 ]; then try 5 "$@"; fi # a busy host takes its time`,
 func UFW() HostCondition {
 	return HostCondition{
 		Name:   "ufw",
-		State:  "ufw blocks pods from the API server on this host, although other hosts can connect",
+		State:  "the ufw firewall blocks pods from the API server on this host, although other hosts can connect",
 		Remedy: "allow traffic from the pod network; the plan prints the command",
 		Script: `grep -qs '^ENABLED=yes' /etc/ufw/ufw.conf || exit
 echo 'in force'

@@ -37,7 +37,7 @@ func iptablesConditions() []HostCondition {
 	}
 	return []HostCondition{
 		condition("iptables", "`policies` is being enabled, and the host has iptables 1.8.7 or older with the nf_tables backend, which misreads kube-router's rules", false),
-		condition("iptables-in-use", "kube-router already runs on a host with such an iptables; this check is only a warning", true),
+		condition("iptables-in-use", "the host already runs kube-router, and has iptables 1.8.7 or older with the nf_tables backend; this check is only a warning", true),
 	}
 }
 

@@ -40,7 +40,7 @@ grep -s -H -E '^[[:blank:]]*(ExecStart|Type|User|RootDirectory|RootImage)=' $fou
 		},
 		{
 			Name:   "modules",
-			State:  "a file in modprobe.d prevents a kernel module from loading at boot, as hardening guides advise for overlay",
+			State:  "a file in modprobe.d prevents a kernel module from loading at boot (some hardening guides block the module overlay)",
 			Remedy: "remove the line",
 			on:     component.OnContainers,
 			Script: `names=
