@@ -59,7 +59,7 @@ const valuesRemedy = "Correct values or values_files; `helm show values CHART` l
 func Load(a *inventory.Addon, path, kubernetes string) (*Chart, error) {
 	loaded, err := loadPath(path)
 	if err != nil {
-		return nil, &InputError{err, "Specify the .tgz that `helm pull` downloads, or a chart's folder. The limits are 100 MiB unpacked and 5 MiB per file."}
+		return nil, &InputError{err, "Specify the .tgz that `helm pull` downloads, or a chart's folder. An unpacked chart can have at most 300 MiB."}
 	}
 	for _, d := range loaded.Metadata.Dependencies {
 		if !slices.ContainsFunc(loaded.Dependencies(), func(c *chart.Chart) bool { return c.Name() == d.Name }) {

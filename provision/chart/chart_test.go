@@ -94,7 +94,7 @@ func TestUnusable(t *testing.T) {
 		want, hint          string
 	}{
 		{"no chart", "Chart.yaml", "", nil, "no Chart.yaml exists", "helm pull"},
-		{"a large file", "manual.pdf", strings.Repeat("x", 6<<20), nil, "larger than the maximum file size", "5 MiB"},
+		{"too large", "manual.pdf", "", nil, "exceeds maximum decompressed size", "300 MiB"},
 		{"a dependency", "Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\ndependencies: [{name: cache, version: 1.x}]\n", nil, "depends on the chart cache", "helm dependency build"},
 		{"another Kubernetes", "Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\nkubeVersion: <1.30\n", nil, "it requires Kubernetes <1.30, but the cluster has 1.36.3", "another version"},
 		{"a value", "", "", map[string]any{"replicas": "many"}, "got string, want integer", "helm show values"},
@@ -112,8 +112,13 @@ func TestUnusable(t *testing.T) {
 			if tt.file != "" {
 				write(t, filepath.Join(dir, tt.file), tt.content)
 			}
-			if tt.name == "no chart" {
+			switch tt.name {
+			case "no chart":
 				os.Remove(filepath.Join(dir, tt.file))
+			case "too large":
+				if err := os.Truncate(filepath.Join(dir, tt.file), 301<<20); err != nil {
+					t.Fatal(err)
+				}
 			}
 			checkRefused(t, &inventory.Addon{Name: "north", Chart: dir, Values: tt.values}, tt.want, tt.hint)
 		})
