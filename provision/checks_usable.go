@@ -14,6 +14,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
@@ -113,6 +114,18 @@ func (e clusterChecks) waitUsable(ctx context.Context, report func(string)) erro
 	}
 }
 
+// tryNewDNSPods checks that a new CoreDNS pod is ready, if this apply has changed the Deployment.
+// Otherwise, an old pod could answer the DNS check just before it is replaced.
+func (e clusterChecks) tryNewDNSPods(ctx context.Context, client *cluster.Client) error {
+	for _, item := range e.delta.Items {
+		o, ok := item.Step.Resource.(resource.Object)
+		if ok && !o.Addon && o.Kind == "Deployment" && o.Name == "coredns" && item.Change.Action == resource.Update {
+			return client.OnlyOldPods(ctx, cluster.Workload{Kind: o.Kind, Namespace: o.Namespace, Name: o.Name})
+		}
+	}
+	return nil
+}
+
 // tryUsable makes one attempt of the check that waitUsable repeats. It first queries the Kubernetes
 // API for the status of the nodes and system pods. If the API shows no problem, it then probes the
 // pod network from the hosts.
@@ -123,6 +136,9 @@ func (e clusterChecks) tryUsable(ctx context.Context, views map[string]plan.Obse
 		return err
 	}
 	if err := e.tryRepairedNodes(ctx, client); err != nil {
+		return err
+	}
+	if err := e.tryNewDNSPods(ctx, client); err != nil {
 		return err
 	}
 	queries := append(plan.UsableQueries(p.Inventory), plan.DNSServiceQueries(p.Inventory)...)

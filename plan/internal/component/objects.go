@@ -210,6 +210,9 @@ func (c *Compiler) dns() {
 		case "Deployment":
 			replicas := cmp.Or(inv.DNS.Replicas, min(2, len(inv.Nodes())))
 			o.set(replicas, "spec", "replicas")
+			if replicas == 1 { // keep the only pod until its successor is ready
+				o.set(0, "spec", "strategy", "rollingUpdate", "maxUnavailable")
+			}
 			separateDNSPods(inv, o, replicas)
 			spread(o, inv.DNS.Spread)
 			tolerateUninitializedNodes(inv, o)
