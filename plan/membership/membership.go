@@ -347,7 +347,7 @@ func (c *memberPlanner) leads(i int) int {
 	return 0
 }
 
-// position returns a member's index in the list after the changes so far.
+// position returns a member's index in c.list, which includes the changes planned so far.
 func (c *memberPlanner) position(id uint64) int {
 	return slices.IndexFunc(c.list, func(e resource.EtcdEntry) bool { return e.ID == id })
 }

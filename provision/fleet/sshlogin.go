@@ -16,9 +16,9 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// unusedPort is a port on which no service is expected. To test port forwarding to a port that is
-// in use, kinstall tries unusedPort first, so that the real service logs no aborted connection. The
-// real port is tried only if sshd refuses to forward to unusedPort.
+// Nothing should listen on unusedPort. A forwarding test against a running service would leave an
+// aborted connection in its log, so kinstall tries unusedPort first. If sshd allows that, kinstall
+// assumes that it also allows the service. Otherwise, kinstall tests the service itself.
 const unusedPort = 1
 
 // limitsTimeout limits the checks of sshd's port forwarding and session limits. It can be short,

@@ -142,7 +142,7 @@ func (c *Compiler) kubeletNeeds(h inventory.Host) [][]model.StepID {
 	if h.Has(inventory.RoleMaster) {
 		after = append(after, model.IDOf(h.Name, resource.Directory{Path: layout.ManifestDirectory}))
 	} else {
-		after = append(after, c.servedTo(h))
+		after = append(after, c.servedTo(h)) // wait until the API answers
 	}
 	return after
 }

@@ -50,9 +50,9 @@ func staticRoutesScript(removes []string) string {
 	return b.String()
 }
 
-// InterimRoutes sets temporary routes during a change of the pod network, until the new routing
-// daemon takes them over. The routes therefore don't get kinstall's metric, and are not recorded in
-// the host's state file.
+// InterimRoutes sets temporary routes while the pod network changes. The new routing daemon takes
+// them over, so kinstall does not mark them as its own. They get neither resource.RouteMetric nor a
+// record in the host's state file.
 func InterimRoutes(ctx context.Context, t *Task, r resource.InterimRoutes) (fact.Record, error) {
 	return fact.Record{}, t.Machine.Write(ctx, ssh.Command{Label: t.Label, Script: fleet.ScriptHeader + setRoutes, Stdin: routeBatch(r.StaticRoutes, ""), Root: true})
 }
