@@ -36,7 +36,7 @@ type Departure = model.Departure
 // Observation is the observed state of one host.
 type Observation = model.Observation
 
-// The type Observed holds the observed state of all hosts and of the cluster's API.
+// Observed holds the observed state of all hosts and of the cluster's API.
 type Observed = model.Observed
 
 // Item is a step together with the change that the step needs.
@@ -149,7 +149,7 @@ const (
 	DockerUnit = layout.DockerUnit
 )
 
-// The function Rendered returns the key under which OperatorFiles lists an add-on's rendered chart.
+// Rendered returns the key under which OperatorFiles lists an add-on's rendered chart.
 // The key is not the chart's path, because two add-ons may use the same chart.
 //
 // Compile reads only the first line of the content that it gets for this key. It stores a
@@ -217,7 +217,7 @@ func AuthorityNames() []string {
 	return layout.AuthorityNames()
 }
 
-// The function Reached returns a description of how an inventory's pods reach the pods on other
+// Reached returns a description of how an inventory's pods reach the pods on other
 // hosts. It returns "" if that is unknown.
 func Reached(inv *inventory.Inventory) string {
 	return model.Reached(inv)

@@ -53,7 +53,7 @@ func (p *Plan) ElsewhereAsked() []string {
 	})
 }
 
-// The method Elsewhere returns the hosts that -limit excludes and that have the given role, in
+// Elsewhere returns the hosts that -limit excludes and that have the given role, in
 // inventory order. The role "" matches all hosts.
 func (p *Plan) Elsewhere(role string) []string {
 	var names []string

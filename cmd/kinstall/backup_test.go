@@ -29,7 +29,7 @@ func (f *fakeFleet) Snapshot(_ context.Context, from string) (*fleet.Snapshot, e
 	return &fleet.Snapshot{ReadCloser: io.NopCloser(bytes.NewReader(content)), Member: "emei", Size: int64(len(content)), Revision: 41, Version: "3.6.16"}, nil
 }
 
-// The method Before implements connectedFleet. It returns a fake snapshot of the data that etcd had
+// Before implements connectedFleet. It returns a fake snapshot of the data that etcd had
 // before the last restore. The snapshot has the same content as the result of Snapshot, and is
 // dated one hour before the harness's clock.
 func (f *fakeFleet) Before(ctx context.Context) (*fleet.Snapshot, error) {

@@ -12,7 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan/hardening"
 )
 
-// The type Seen holds a host's configuration, which is the input for checking the hardening rules.
+// Seen holds a host's configuration, which is the input for checking the hardening rules.
 // It has the same data that kube-bench reads from `ps`, `stat` and the kubelet's configuration.
 type Seen struct {
 	// Flags holds the flags of each running component, without dashes. For etcd it also includes
@@ -165,7 +165,7 @@ func checkAnonymous(flags map[string]string, anonymous map[string]any) string {
 	return ""
 }
 
-// The function Where returns a short description of the setting that a test checks.
+// Where returns a short description of the setting that a test checks.
 func Where(test any) string {
 	switch test := test.(type) {
 	case hardening.Flag:

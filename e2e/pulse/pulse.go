@@ -11,7 +11,7 @@ import (
 // Interval is the time between two requests.
 const Interval = 100 * time.Millisecond
 
-// The type Seen is the result of a measurement.
+// Seen is the result of a measurement.
 type Seen struct {
 	Asked    int
 	Lost     []Request
@@ -30,7 +30,7 @@ func (r Request) String() string { return fmt.Sprintf("%s: %v", r.Begun.Format("
 // between them.
 type Span struct{ From, Until time.Time }
 
-// The method Away returns the duration of the longest outage.
+// Away returns the duration of the longest outage.
 func (s Seen) Away() time.Duration {
 	var longest time.Duration
 	for _, a := range s.Absences {

@@ -28,7 +28,7 @@ type Object struct {
 	Second *unstructured.Unstructured
 }
 
-// The method Stable returns the object in a form that is the same for every rendering. Each
+// Stable returns the object in a form that is the same for every rendering. Each
 // generated value, such as a random password, is replaced with redact.Generated.
 func (o Object) Stable() *unstructured.Unstructured {
 	if o.Second == nil {

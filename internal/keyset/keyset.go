@@ -72,7 +72,7 @@ func Fingerprint(key crypto.PublicKey) string {
 	return Digest(der)
 }
 
-// The function Trusted returns the sorted fingerprints of the certificates and public keys in a PEM
+// Trusted returns the sorted fingerprints of the certificates and public keys in a PEM
 // file. If the file has an intermediate CA, its parent CAs are left out, because they can be
 // replaced while the intermediate CA keeps its key.
 func Trusted(file []byte) []string {

@@ -78,7 +78,7 @@ func moveLast(list []string, item string) []string {
 // Equal reports whether two records have the same JSON encoding.
 func (r Record) Equal(other Record) bool { return string(encode(r)) == string(encode(other)) }
 
-// The function Latest returns the index of the current record among the records of several nodes,
+// Latest returns the index of the current record among the records of several nodes,
 // or -1 for an empty list. The current record is the one with the highest generation. If the
 // records belong to different clusters, Latest considers only the cluster that has the most
 // records.
@@ -148,7 +148,7 @@ func (r Record) Compare(name string, local Key) Relation {
 	return Unrelated
 }
 
-// The method Foreign reports whether a local pki directory belongs to another cluster. That is the
+// Foreign reports whether a local pki directory belongs to another cluster. That is the
 // case if the directory has CAs, but this cluster has never used any of them.
 func (r Record) Foreign(local Set) bool {
 	foreign := false

@@ -16,7 +16,7 @@ import (
 const (
 	// Sensitive is the text that is shown in place of a secret.
 	Sensitive = "(sensitive)"
-	// The constant Generated is shown in place of a value that changes each time a chart is
+	// Generated is shown in place of a value that changes each time a chart is
 	// rendered, such as a random password.
 	Generated = "(known after apply)"
 
@@ -28,7 +28,7 @@ func isSecret(object map[string]any) bool {
 	return object["kind"] == "Secret" && object["apiVersion"] == "v1"
 }
 
-// The function Secret returns a copy of a Kubernetes Secret with its values hidden. It returns any
+// Secret returns a copy of a Kubernetes Secret with its values hidden. It returns any
 // other object unchanged.
 func Secret(object map[string]any) map[string]any { return hide(object, nil, "") }
 

@@ -64,7 +64,7 @@ func Releases() []Release { return slices.Clone(releases) }
 // Choice returns a phrase that names the supported distributions, for use in error hints.
 func Choice() string { return "Debian 12, Ubuntu 22.04, RHEL 9 or a derivative, or newer" }
 
-// The function Of returns the release that a host runs, or false for an unknown distribution.
+// Of returns the release that a host runs, or false for an unknown distribution.
 //
 // If the host's version is not in the table, the result is the closest older release, or the oldest
 // release if none is older. Such a result never counts as tested. If the host has no version, as
@@ -126,7 +126,7 @@ func compareVersions(a, b string) int {
 	return slices.Compare(numbers(a), numbers(b))
 }
 
-// The method Runs reports whether the release can run binaries that were built against the given
+// Runs reports whether the release can run binaries that were built against the given
 // glibc version.
 func (r Release) Runs(glibc string) bool {
 	return r.Glibc == "" || compareVersions(r.Glibc, glibc) >= 0
@@ -147,7 +147,7 @@ func (r Release) Packages(name string) []string {
 	return []string{name}
 }
 
-// The method Installs reports whether the release uses the given package manager. It returns false
+// Installs reports whether the release uses the given package manager. It returns false
 // for an unknown distribution.
 func (r Release) Installs(by Manager) bool { return r.Family != nil && r.Family.Manager == by }
 

@@ -98,7 +98,7 @@ type RejectedPod struct {
 	Age        time.Duration // time since the pod last logged the failure, or since its ServiceAccount was recreated
 }
 
-// The type Unchecked describes a check that could not run.
+// Unchecked describes a check that could not run.
 type Unchecked struct {
 	What, Why string
 	// Nodes lists the nodes whose kubelets the check depends on, if any.

@@ -185,7 +185,7 @@ type Value struct {
 // Loadable is the value of a module that is available but not loaded.
 const Loadable = "loadable"
 
-// The constant Unlisted is the value of a kernel module whose state is unknown. The module was not
+// Unlisted is the value of a kernel module whose state is unknown. The module was not
 // found, but it may be built into the kernel, because the host has no list of built-in modules.
 const Unlisted = "unlisted"
 
@@ -357,7 +357,7 @@ type Etcd struct {
 // EncryptedPrefix begins all values in etcd that an API server encrypted.
 const EncryptedPrefix = "k8s:enc:"
 
-// The type Stored describes how the objects of an API resource are encrypted in etcd. Each stored
+// Stored describes how the objects of an API resource are encrypted in etcd. Each stored
 // value begins with a prefix. For an encrypted value, the prefix ends with the name of the
 // encryption key. For an unencrypted value, the prefix is "", or "{" for JSON.
 //
@@ -371,7 +371,7 @@ type Stored struct {
 	WrongKey string
 }
 
-// The method All reports whether every object's value in etcd begins with the given prefix. If the
+// All reports whether every object's value in etcd begins with the given prefix. If the
 // prefix is "", it reports whether every object is unencrypted.
 func (s Stored) All(prefix string) bool {
 	if s.Count == 0 {
@@ -438,7 +438,7 @@ func (a DeprecatedAPI) String() string {
 	return name
 }
 
-// The type Deprecated holds the sorted list of deprecated APIs that clients have requested from one
+// Deprecated holds the sorted list of deprecated APIs that clients have requested from one
 // API server since it started. If the list could not be read, Err holds the reason.
 type Deprecated struct {
 	APIs []DeprecatedAPI
@@ -494,7 +494,7 @@ type EtcdData struct {
 	Damaged bool
 }
 
-// The method Known reports whether a write-ahead log exists and contains a member ID.
+// Known reports whether a write-ahead log exists and contains a member ID.
 func (d EtcdData) Known() bool { return d.MemberID != 0 }
 
 // Host holds the facts that are collected from every host without a query.
@@ -665,7 +665,7 @@ func (s Set) EtcdAccess() (EtcdAccess, error) {
 	return get[EtcdAccess](s.answers, KindEtcdAccess, "")
 }
 
-// The method Deprecated returns the deprecated APIs that clients have requested from a host's API
+// Deprecated returns the deprecated APIs that clients have requested from a host's API
 // server.
 func (s Set) Deprecated(host string) (Deprecated, error) {
 	return get[Deprecated](s.answers, KindDeprecated, host)
@@ -699,12 +699,12 @@ func (s Set) NetworkPolicies() (NetworkPolicies, error) {
 	return get[NetworkPolicies](s.answers, KindNetworkPolicies, "")
 }
 
-// The method Stored returns how the objects of an API resource are stored in etcd.
+// Stored returns how the objects of an API resource are stored in etcd.
 func (s Set) Stored(resource string) (Stored, error) {
 	return get[Stored](s.answers, KindStored, resource)
 }
 
-// The method With returns a copy of the set in which the answer for the given key is replaced.
+// With returns a copy of the set in which the answer for the given key is replaced.
 func (s Set) With(key Key, value any) Set {
 	other := NewSet(s.Host)
 	maps.Copy(other.answers, s.answers)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The constant Settling is how long an automatically restarted process must run before it counts as
+// Settling is how long an automatically restarted process must run before it counts as
 // stable.
 const Settling = time.Minute
 
@@ -36,13 +36,13 @@ type Unit struct {
 	Log string
 }
 
-// The method Running reports whether the unit is active. That includes a completed oneshot unit,
+// Running reports whether the unit is active. That includes a completed oneshot unit,
 // but not a unit that is starting or waiting for a restart.
 func (u Unit) Running() bool {
 	return u.ActiveState == "active" || u.ActiveState == "reloading" || u.ActiveState == "refreshing"
 }
 
-// The method Starting reports whether the unit is activating and has not failed yet. For example,
+// Starting reports whether the unit is activating and has not failed yet. For example,
 // etcd stays in this state until enough members are up to form a quorum.
 func (u Unit) Starting() bool {
 	return u.ActiveState == "activating" && !u.waitsForRestart() && !u.flapping()

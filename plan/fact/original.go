@@ -39,7 +39,7 @@ type Original struct {
 // OriginalAbsent is the Value of an item that did not exist.
 const OriginalAbsent = "none"
 
-// The method Absent reports whether the item did not exist before installation. If the item exists
+// Absent reports whether the item did not exist before installation. If the item exists
 // now, it was created by kinstall or by software that kinstall installed.
 func (o Original) Absent() bool { return o.Value == OriginalAbsent }
 

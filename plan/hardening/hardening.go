@@ -45,7 +45,7 @@ type Rule struct {
 	Note string
 }
 
-// The method Applies reports whether the rule applies at a hardening level and Kubernetes version.
+// Applies reports whether the rule applies at a hardening level and Kubernetes version.
 func (r Rule) Applies(level, version string) bool {
 	minor := inventory.MinorOf(version)
 	return (r.Level == inventory.HardeningBaseline || level == inventory.HardeningCIS) &&
@@ -137,7 +137,7 @@ type Setting struct {
 	Proxy bool
 }
 
-// The type Files is a test of the modes and owners of files and directories. It skips missing
+// Files is a test of the modes and owners of files and directories. It skips missing
 // paths.
 type Files struct {
 	// Paths are exact paths, "DIR/" for a whole tree, or "DIR/**/*.key" for matching names in a
@@ -151,18 +151,18 @@ type Files struct {
 	Set bool
 }
 
-// The method Means reports whether a file matches one of the patterns in f.Paths.
+// Means reports whether a file matches one of the patterns in f.Paths.
 func (f Files) Means(file string) bool {
 	return slices.ContainsFunc(f.Paths, func(p string) bool { return matches(p, file) })
 }
 
-// The type Absent is a test that a file does not exist.
+// Absent is a test that a file does not exist.
 type Absent struct{ Path string }
 
-// The type User is a test of the user that a component runs as.
+// User is a test of the user that a component runs as.
 type User struct{ Program, Name string }
 
-// The type Authorizers is a test of the API server's authorizers, which come from a flag or a
+// Authorizers is a test of the API server's authorizers, which come from a flag or a
 // configuration file.
 type Authorizers struct{ Is Is }
 
@@ -173,7 +173,7 @@ type AnonymousPaths struct{}
 // have no credentials.
 func HealthPaths() []string { return []string{"/healthz", "/livez", "/readyz"} }
 
-// The type Is describes the values that a test accepts for a flag or setting. The zero value
+// Is describes the values that a test accepts for a flag or setting. The zero value
 // accepts any value, but not a missing one.
 type Is struct {
 	// If Unset is true, the value may be missing. If Nothing is true, the value must be missing.

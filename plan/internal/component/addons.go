@@ -11,7 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// The function Rendered returns the key under which the map of local files (see OperatorFiles)
+// Rendered returns the key under which the map of local files (see OperatorFiles)
 // holds an add-on's rendered chart. The key includes the add-on's name, because two add-ons may use
 // the same chart. Compile reads only the first line of that content, which lets the history of
 // applies detect a changed chart.

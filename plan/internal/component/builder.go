@@ -66,9 +66,9 @@ type Authorities interface {
 	Chain(name string) []byte
 	// SHA256 returns the digest of one of a CA's files, or "" if the file does not exist.
 	SHA256(name string, part resource.Part) string
-	// The method Encrypted reports whether a CA's private key file is encrypted.
+	// Encrypted reports whether a CA's private key file is encrypted.
 	Encrypted(name string) bool
-	// The method Exists reports whether the CA exists.
+	// Exists reports whether the CA exists.
 	Exists(name string) bool
 	// Stage returns the stage of the CA's rotation that this plan will reach, or "" if the plan
 	// does not rotate the CA.

@@ -121,7 +121,7 @@ func (b BalancerKind) PortIn(config []byte) int {
 	return port
 }
 
-// The method On reports whether a host runs this load balancer.
+// On reports whether a host runs this load balancer.
 func (b BalancerKind) On(inv *inventory.Inventory, h inventory.Host) bool {
 	if b.Local {
 		return h.IsNode()

@@ -143,7 +143,7 @@ func allocate(nodes []*inventory.Host, lock map[string]netip.Prefix, f family) (
 	return subnets, nil
 }
 
-// The function Within reports whether the first prefix is contained in the second one.
+// Within reports whether the first prefix is contained in the second one.
 func Within(inner, outer netip.Prefix) bool {
 	return inner.Bits() >= outer.Bits() && outer.Overlaps(inner)
 }

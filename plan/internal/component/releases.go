@@ -57,7 +57,7 @@ func (r Release) PinName() string {
 // IsImage reports whether the release is an image archive and not software.
 func (r Release) IsImage() bool { return r.Image != "" }
 
-// The method Pinned reports whether the lock file stores the release's digest. The result is false
+// Pinned reports whether the lock file stores the release's digest. The result is false
 // for a local archive: the user may change that file, so its digest is computed on every run.
 func (r Release) Pinned() bool { return !path.IsAbs(r.Location) }
 
@@ -233,7 +233,7 @@ func members(from, to string, names ...string) []resource.Member {
 	return all
 }
 
-// The function Pulled returns the release of an image without an official archive. Its path in a
+// Pulled returns the release of an image without an official archive. Its path in a
 // mirror is REPOSITORY/TAG.tar or REPOSITORY/TAG-arm64.tar.
 func Pulled(name, architecture, reference string) Release {
 	repository, version := reference, "latest"
