@@ -17,7 +17,7 @@ import (
 // nothing. The test needs the Git history.
 func TestEarlierVersions(t *testing.T) {
 	partOf(t, "earlier")
-	buildPrevious(t)
+	buildVersions(t, components.Previous())
 	for _, version := range []struct {
 		commit string
 		parts  []string
@@ -64,7 +64,7 @@ func TestEarlierVersions(t *testing.T) {
 // etcd through the API and loses no request.
 func TestEarlierVersionsUpgrade(t *testing.T) {
 	partOf(t, "earlier")
-	buildPrevious(t)
+	buildVersions(t, components.Previous())
 	tree := buildEarlier(t, "0d469c76")
 	parts := kubernetes("upgrade")
 	for i := range parts {

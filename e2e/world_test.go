@@ -81,8 +81,16 @@ var prepared = sync.OnceValues(func() (world, error) {
 	return world{kinstall: binary, mirror: mirror}, nil
 })
 
-// buildPrevious adds the versions that upgrade tests start from to the shared mirror.
+// buildPrevious adds the versions of Kubernetes and etcd that upgrade tests start from to the shared
+// mirror.
 func buildPrevious(t *testing.T) {
+	t.Helper()
+	v := components.Default()
+	v.Kubernetes, v.Etcd = components.Previous().Kubernetes, components.Previous().Etcd
+	buildVersions(t, v)
+}
+
+func buildVersions(t *testing.T, v components.Versions) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("end-to-end tests are left out with -short")
@@ -91,7 +99,7 @@ func buildPrevious(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	builder := components.Builder{CacheDir: cache, Versions: components.Previous(), Log: t.Logf}
+	builder := components.Builder{CacheDir: cache, Versions: v, Log: t.Logf}
 	if _, err := builder.Build(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -49,6 +49,9 @@ const ownModule = "kinstall.example/program"
 // needs a newer version.
 const goLanguage = "1.26.0"
 
+// noDebugInfo makes the compiler skip the debug information, which the linker would strip anyway.
+const noDebugInfo = "-gcflags=all=-dwarf=false"
+
 func (m goModule) goMod() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "module %s\n\ngo %s\n", ownModule, goLanguage)
@@ -81,12 +84,12 @@ func (m goModule) build(ctx context.Context, w *workshop) (string, error) {
 		}
 		programs = append(slices.Clone(programs), ownModule)
 	}
-	argv := []string{"go", "build", "-trimpath", "-ldflags", m.ldflags(), "-o", bin + "/"}
+	argv := []string{"go", "build", "-trimpath", noDebugInfo, "-ldflags", m.ldflags(), "-o", bin + "/"}
 	if _, err := w.run(ctx, command{dir: dir, env: m.env(), argv: append(argv, programs...)}); err != nil {
 		return "", err
 	}
 	if m.Tests != "" {
-		argv := []string{"go", "test", "-c", "-vet=off", "-trimpath", "-ldflags", m.ldflags(), "-o", bin + "/", m.Tests}
+		argv := []string{"go", "test", "-c", "-vet=off", noDebugInfo, "-trimpath", "-ldflags", m.ldflags(), "-o", bin + "/", m.Tests}
 		if _, err := w.run(ctx, command{dir: dir, env: m.env(), argv: argv}); err != nil {
 			return "", err
 		}
@@ -108,7 +111,8 @@ func (m goModule) env() []string {
 	if m.CGO {
 		cgo = "1"
 	}
-	return append(moduleEnv(), "CGO_ENABLED="+cgo, "GOOS="+goos, "GOARCH="+goarch)
+	// With a higher GOGC, the compiler spends less time on garbage collection.
+	return append(moduleEnv(), "GOGC=400", "CGO_ENABLED="+cgo, "GOOS="+goos, "GOARCH="+goarch)
 }
 
 func moduleEnv() []string {
