@@ -4,14 +4,17 @@
 // The bridges are in a network namespace of their own. kinstall and the tests run in that
 // namespace, which simulates the user's workstation.
 //
-// A machine is a systemd-nspawn container on a shared, read-only root file system. To the software
-// inside (kubelet, containerd, dockerd, etcd), it behaves like a separate machine, with these
-// differences:
+// By default, a machine is a systemd-nspawn container on a shared, read-only root file system. To
+// the software inside (kubelet, containerd, dockerd, etcd), it behaves like a separate machine, with
+// these differences:
 //
 //   - The kernel, the clock and the non-network sysctls are the host's.
 //   - A power cut kills all processes but does not lose the page cache.
-//   - Nothing outside the lab is reachable. Packages come from a small
-//     repository inside the machine.
+//
+// A machine can instead be a QEMU virtual machine, which has neither difference. Its cable is a tap
+// device on the same bridge.
+//
+// Nothing outside the lab is reachable. Packages come from a small repository inside the machine.
 //
 // # Contract
 //

@@ -74,8 +74,11 @@ func canUnshare() error {
 	return <-result
 }
 
-// hostPackages maps the commands that the lab and its tests run on the host to Debian packages.
-var hostPackages = []struct{ command, name string }{
+// hostPackage is a command and the Debian package that contains it.
+type hostPackage struct{ command, name string }
+
+// hostPackages lists the commands that the lab and its tests run on the host.
+var hostPackages = []hostPackage{
 	{"debootstrap", "debootstrap"},
 	{"depmod", "kmod"},
 	{"ip", "iproute2"},
@@ -86,10 +89,10 @@ var hostPackages = []struct{ command, name string }{
 	{"unshare", "util-linux"},
 }
 
-// installHostPackages installs the missing hostPackages.
-func installHostPackages(ctx context.Context, progress func(string, ...any)) error {
+// installHostPackages installs the packages whose commands are missing.
+func installHostPackages(ctx context.Context, packages []hostPackage, progress func(string, ...any)) error {
 	var missing []string
-	for _, p := range hostPackages {
+	for _, p := range packages {
 		if _, err := exec.LookPath(p.command); err != nil && !slices.Contains(missing, p.name) {
 			missing = append(missing, p.name)
 		}

@@ -33,9 +33,9 @@ type Machine struct {
 	Address netip.Addr // IPv4 address of its eth0, in a /24 network; unique in the lab
 	// AddressV6 is an optional IPv6 address in a /64 network.
 	AddressV6 netip.Addr
-	// Release is the operating system: "bookworm", "trixie", "rhel9-like" or "ubuntu-like". If it
-	// is empty, an existing machine keeps its release, and a new one gets $KINSTALL_LAB_RELEASE or
-	// else bookworm.
+	// Release is the operating system: "bookworm", "trixie", "rhel9-like" or "ubuntu-like" for a
+	// container, or a name that starts with "trixie-vm" for a virtual machine. If it is empty, an
+	// existing machine keeps its release, and a new one gets $KINSTALL_LAB_RELEASE or else bookworm.
 	Release string
 	// SecondCable gives the machine a second network interface, eth1, without an address. All eth1
 	// interfaces are connected to a separate bridge.
@@ -171,20 +171,17 @@ func (l *Lab) Up(ctx context.Context, machines []Machine) error {
 		return err
 	}
 
-	if err := installHostPackages(ctx, l.progress); err != nil {
-		return err
-	}
-	raiseLimits("/proc/sys", hostLimits, l.progress)
-	loadHostModules(ctx)
 	roots := map[string]string{} // maps a release name to its root file system
 	for _, m := range machines {
 		if roots[m.Release] != "" {
 			continue
 		}
-		if roots[m.Release], err = buildRoot(ctx, recipeOf(m.Release), l.cache, l.DebianMirror, l.progress); err != nil {
+		if roots[m.Release], err = l.RootDir(ctx, m.Release); err != nil {
 			return err
 		}
 	}
+	raiseLimits("/proc/sys", hostLimits, l.progress)
+	loadHostModules(ctx)
 	release, err := kernelRelease()
 	if err != nil {
 		return err
@@ -205,7 +202,7 @@ func (l *Lab) Up(ctx context.Context, machines []Machine) error {
 		return err
 	}
 	for _, m := range machines {
-		if err := l.create(ctx, m, roots[m.Release], login); err != nil {
+		if err := l.create(ctx, m, roots[m.Release], subnets, login); err != nil {
 			return fmt.Errorf("machine %s: create: %w", m.Name, err)
 		}
 	}

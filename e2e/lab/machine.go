@@ -48,7 +48,7 @@ func (l *Lab) machineState(machine string) (machineState, error) {
 }
 
 // create atomically creates a machine's disk, unless it already exists.
-func (l *Lab) create(ctx context.Context, m Machine, root string, login loginKey) error {
+func (l *Lab) create(ctx context.Context, m Machine, root string, subnets []subnet, login loginKey) error {
 	dir := l.machineDir(m.Name)
 	if _, err := os.Stat(dir); err == nil {
 		return nil
@@ -66,12 +66,6 @@ func (l *Lab) create(ctx context.Context, m Machine, root string, login loginKey
 	if err := os.Chmod(filepath.Join(partial, "upper"), 0o755); err != nil {
 		return err
 	}
-	// Container runtimes and the kubelet cannot work on an overlay, so /var/lib is a plain
-	// directory. A single bind mount covers all of /var/lib, so that these programs can rename and
-	// remove their own directories.
-	if _, err := run(ctx, "", "cp", "--archive", "--reflink=auto", filepath.Join(root, "var/lib"), filepath.Join(partial, "var-lib")); err != nil {
-		return err
-	}
 	id := make([]byte, 16)
 	rand.Read(id)
 	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80 // a version 4 UUID, as machine-id(5) specifies
@@ -80,10 +74,28 @@ func (l *Lab) create(ctx context.Context, m Machine, root string, login loginKey
 	if err != nil {
 		return err
 	}
+	if m.vm() != nil {
+		network, err := networkFiles(m, subnets)
+		if err != nil {
+			return err
+		}
+		files = append(files, network...)
+	}
 	for _, f := range files {
 		if err := f.write(filepath.Join(partial, "upper"), root); err != nil {
 			return err
 		}
+	}
+	if m.vm() != nil {
+		err = m.vm().createDisk(ctx, partial, root)
+	} else {
+		// Container runtimes and the kubelet cannot work on an overlay, so /var/lib is a plain
+		// directory. A single bind mount covers all of /var/lib, so that these programs can rename
+		// and remove their own directories.
+		_, err = run(ctx, "", "cp", "--archive", "--reflink=auto", filepath.Join(root, "var/lib"), filepath.Join(partial, "var-lib"))
+	}
+	if err != nil {
+		return err
 	}
 	if err := writeJSON(filepath.Join(partial, "machine.json"), state); err != nil {
 		return err
@@ -118,6 +130,12 @@ func identityFiles(s machineState, login loginKey) ([]diskFile, error) {
 			diskFile{path: "etc/ssh/" + k.file + ".pub", content: k.public, mode: 0o644})
 	}
 	return files, nil
+}
+
+// resolverFile names the gateway as the machine's DNS server, although no DNS server runs there.
+// Lookups then fail immediately instead of timing out.
+func resolverFile(gateway netip.Addr) diskFile {
+	return diskFile{path: "etc/resolv.conf", content: []byte("nameserver " + gateway.String() + "\n"), mode: 0o644}
 }
 
 // The write method stores the file in the overlay's upper layer. It creates the parent directories
@@ -233,9 +251,7 @@ func (l *Lab) boot(ctx context.Context, machine string, subnets []subnet, module
 			return fmt.Errorf("machine %s: %w", machine, err)
 		}
 	}
-	// Use the gateway as the machine's DNS server, although no DNS server runs there. Lookups then
-	// fail immediately instead of timing out.
-	resolver := diskFile{path: "etc/resolv.conf", content: []byte("nameserver " + gateway.String() + "\n"), mode: 0o644}
+	resolver := resolverFile(gateway)
 	if _, err := os.Readlink(filepath.Join(state.Root, resolver.path)); err == nil { // a symbolic link means that systemd-resolved manages the file
 		resolver.path, resolver.content = "etc/systemd/resolved.conf", []byte("[Resolve]\nDNS="+gateway.String()+"\n")
 	}
@@ -257,6 +273,9 @@ func (l *Lab) boot(ctx context.Context, machine string, subnets []subnet, module
 	namespace := kernelName(l.name, machine)
 	args := append([]string{"-c", supervisor, "lab-machine"},
 		nspawnArguments(state, containerName(l.name, machine), namespace, dir, modules, release)...)
+	if vm := state.machine().vm(); vm != nil {
+		args = append([]string{"-c", vmSupervisor, "lab-machine"}, vm.command(l.name, state, dir, HardwareVirtualization())...)
+	}
 	cmd := exec.Command("/bin/sh", args...) // no context: the machine outlives this process
 	cmd.Dir = "/"
 	cmd.Stdout, cmd.Stderr = console, console
@@ -304,7 +323,11 @@ func (l *Lab) boot(ctx context.Context, machine string, subnets []subnet, module
 // awaitSSH waits for the machine's SSH banner. It fails after bootTimeout, or when the channel
 // "ended" is closed.
 func (l *Lab) awaitSSH(ctx context.Context, m Machine, ended <-chan struct{}) error {
-	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
+	limit := bootTimeout
+	if m.vm() != nil {
+		limit = vmBootTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var lastErr error
 	err := poll(ctx, 50*time.Millisecond, func() bool {
@@ -331,7 +354,7 @@ func (l *Lab) awaitSSH(ctx context.Context, m Machine, ended <-chan struct{}) er
 }
 
 func (l *Lab) readBanner(ctx context.Context, host netip.Addr) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	conn, err := l.DialContext(ctx, "tcp", net.JoinHostPort(host.String(), "22"))
 	if err != nil {
@@ -358,7 +381,11 @@ func (l *Lab) shutDown(ctx context.Context, machine string) {
 	if err != nil || p.signal(syscall.SIGTERM) != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
+	limit := shutdownTimeout
+	if l.vmOf(machine) != nil {
+		limit = vmShutdownTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if poll(ctx, 20*time.Millisecond, func() bool { return !p.alive() }) != nil {
 		l.progress("%s: did not shut down in time, powering it off", machine)

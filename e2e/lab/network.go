@@ -111,15 +111,16 @@ func (l *Lab) ensureNetwork(ctx context.Context, subnets, before []subnet) error
 	})
 }
 
-// setCable connects or disconnects a machine. It sets the bridge's end of the machine's veth pair
-// up or down.
+// setCable connects or disconnects a machine. It sets the machine's port of the bridge up or down.
 func (l *Lab) setCable(ctx context.Context, machine string, up bool) error {
-	state := "down"
+	state, carrier := "down", "off"
 	if up {
-		state = "up"
+		state, carrier = "up", "on"
 	}
-	_, err := run(ctx, "", "ip", "-n", l.namespace(), "link", "set", kernelName(l.name, machine), state)
-	return err
+	if _, err := run(ctx, "", "ip", "-n", l.namespace(), "link", "set", kernelName(l.name, machine), state); err != nil || l.vmOf(machine) == nil {
+		return err
+	}
+	return l.monitor(machine, "set_link", "eth0", carrier)
 }
 
 // unplug removes a machine's veth pairs and network namespace.

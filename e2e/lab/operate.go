@@ -158,7 +158,7 @@ const (
 type Status struct {
 	Machine
 	State   State
-	Uptime  time.Duration // since the latest boot, including a reboot from inside; 0 when stopped
+	Uptime  time.Duration // since the latest boot, including a container's reboot from inside; 0 when stopped
 	Console string        // path of the console log
 }
 

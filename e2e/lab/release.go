@@ -18,13 +18,18 @@ var rootRHEL string
 //go:embed root-ubuntu.sh
 var rootUbuntu string
 
+//go:embed root-vm.sh
+var rootVM string
+
 // release is an operating system for machines: a Debian release, or Debian modified to resemble
 // another distribution.
 type release struct {
 	suite     string   // Debian suite
 	installed []string // packages to install in addition to the common packages
 	offline   []string // packages that a machine can install without a network
+	prepare   string   // script that runs while the root file system still has Debian's package sources
 	setup     string   // script that runs at the end of building the root file system
+	vm        *vm      // nil for a container
 }
 
 // The releases map is keyed by the names that users pass to `lab up -release`.
@@ -46,6 +51,20 @@ var releases = map[string]release{
 		installed: []string{"needrestart", "rust-coreutils", "sudo-rs", "systemd-resolved", "ufw"},
 		offline:   trixieOffline,
 		setup:     rootUbuntu,
+	},
+	"trixie-vm": {
+		suite:   "trixie",
+		offline: []string{"docker-cli", "docker.io", "haproxy", "ipset", "ipvsadm", "keepalived", "libnginx-mod-stream", "nginx", "openvswitch-switch"},
+		prepare: "PACKAGES=apparmor\n" + rootVM,
+		vm:      &vm{},
+	},
+	"trixie-vm-selinux": {
+		suite:   "trixie",
+		offline: []string{"haproxy", "keepalived", "libnginx-mod-stream", "nginx"},
+		prepare: "PACKAGES='auditd policycoreutils-python-utils selinux-policy-default'\n" + rootVM,
+		setup: "sed -i 's/^SELINUX=.*/SELINUX=enforcing/' /etc/selinux/config\n" +
+			"setfiles -F /etc/selinux/default/contexts/files/file_contexts /\n",
+		vm: &vm{selinux: true},
 	},
 }
 

@@ -48,7 +48,7 @@ func recipeOf(name string) recipe {
 		Installed:  slices.DeleteFunc(slices.Concat(installed, release.installed), func(name string) bool { return slices.Contains(release.offline, name) }),
 		Offline:    release.offline,
 		Repository: "/var/cache/kinstall-debs",
-		Setup:      rootSetup + release.setup,
+		Setup:      release.prepare + rootSetup + release.setup,
 		Unit:       machineUnit,
 	}
 }
@@ -60,6 +60,24 @@ func (r recipe) key() string {
 	}
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:])[:12]
+}
+
+// RootDir returns the directory with the shared root file system of a release, and builds it if it
+// is missing. The caller must not change it. The root of a virtual machine has the links vmlinuz and
+// initrd.img.
+func (l *Lab) RootDir(ctx context.Context, release string) (string, error) {
+	r, ok := releases[release]
+	if !ok {
+		return "", fmt.Errorf("no release %q", release)
+	}
+	packages := hostPackages
+	if r.vm != nil {
+		packages = slices.Concat(packages, vmPackages)
+	}
+	if err := installHostPackages(ctx, packages, l.progress); err != nil {
+		return "", err
+	}
+	return buildRoot(ctx, recipeOf(release), l.cache, l.DebianMirror, l.progress)
 }
 
 // buildRoot returns the directory of the shared root file system under cache, and builds it if it
