@@ -66,7 +66,7 @@ func (e *Executor) writeClaims(ctx context.Context) error {
 	return err
 }
 
-// addonTimeout returns the add-on's timeout, or -step-timeout if that is shorter.
+// addonTimeout returns the add-on's scaled timeout, or -step-timeout if that is shorter.
 func (e *Executor) addonTimeout(addon string) time.Duration {
 	limit := gateTimeout
 	for _, a := range e.Fleet.Inventory.Addons {
@@ -74,6 +74,7 @@ func (e *Executor) addonTimeout(addon string) time.Duration {
 			limit = cmp.Or(a.Timeout, limit)
 		}
 	}
+	limit = e.Fleet.Scaled(limit)
 	return min(limit, cmp.Or(e.Fleet.Options.Deadlines.Step, limit))
 }
 
@@ -85,7 +86,7 @@ func (t *task) changeAddon(ctx context.Context, change func(context.Context) err
 		return err
 	}
 	limit := t.executor.addonTimeout(plan.AddonOf(t.item.Step.Resource))
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s", limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s (the add-on's timeout, cluster.timeout_factor)", limit))
 	defer cancel()
 	return stale(t.executor.untilStopped(ctx, change))
 }

@@ -111,7 +111,7 @@ func (t *task) waitConfigLoaded(ctx context.Context, path, digest string) error 
 		return err
 	}
 	t.report("waiting for the API server to reload the file (it checks once a minute)")
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	ctx, cancel := t.executor.Fleet.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	for {
 		err := t.executor.checks.hasRead(ctx, t.item.Step.Host, digest, file.CTime)
@@ -120,7 +120,7 @@ func (t *task) waitConfigLoaded(ctx context.Context, path, digest string) error 
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s after %s: %w", path, readTimeout, err)
+			return fmt.Errorf("%s after %s (cluster.timeout_factor): %w", path, t.executor.Fleet.Scaled(readTimeout), err)
 		case <-time.After(readInterval):
 		}
 	}
@@ -139,7 +139,7 @@ func (e clusterChecks) hasRead(ctx context.Context, host, digest string, since t
 // all encrypted with the desired key. It may need several passes, because API requests that were
 // already in progress can still write objects with the old key.
 func applyRewrite(ctx context.Context, t *task, r resource.Rewrite) (fact.Record, error) {
-	ctx, cancel := context.WithTimeout(ctx, fleet.LongStepTime)
+	ctx, cancel := t.executor.Fleet.WithTimeout(ctx, fleet.LongStepTime)
 	defer cancel()
 	defer context.AfterFunc(t.executor.stopping, cancel)()
 	members, config, err := t.executor.etcd(ctx)

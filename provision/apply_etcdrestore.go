@@ -72,7 +72,7 @@ sync -- %[3]s
 // does not wait for the new pods, because a workload that was already broken in the backup must not
 // make the restore fail. Later steps wait for cluster DNS and add-ons.
 func applyWorkloadRestart(ctx context.Context, t *task, _ resource.WorkloadRestart) (fact.Record, error) {
-	ctx, cancel := context.WithTimeout(ctx, fleet.LongStepTime)
+	ctx, cancel := t.executor.Fleet.WithTimeout(ctx, fleet.LongStepTime)
 	defer cancel()
 	defer context.AfterFunc(t.executor.stopping, cancel)()
 	t.report("waiting until all namespaces have the current CA")

@@ -32,10 +32,11 @@ func (e clusterChecks) gate(ctx context.Context, g resource.Gate, report func(st
 	if g.Kind == resource.CheckEndpoint && hasExternalBalancer(e.Fleet.Inventory) {
 		limit, e.reached = externalTimeout, &UnreachedError{}
 	}
+	limit = e.Fleet.Scaled(limit)
 	if g.Kind == resource.CheckAddon {
 		limit = e.addonTimeout(g.Addon)
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, &fleet.WaitError{After: limit})
 	defer cancel()
 	switch g.Kind {
 	case resource.CheckReachable, resource.CheckStillReachable:
@@ -72,7 +73,7 @@ func (e clusterChecks) tryGate(ctx context.Context, g resource.Gate) error {
 func (e clusterChecks) until(ctx context.Context, report func(string), try func(context.Context) error) error {
 	var last error
 	for {
-		attempt, cancel := context.WithTimeout(ctx, tryTimeout)
+		attempt, cancel := context.WithTimeout(ctx, e.Fleet.Scaled(tryTimeout))
 		err := try(attempt)
 		cancel()
 		if err == nil {
@@ -90,12 +91,23 @@ func (e clusterChecks) until(ctx context.Context, report func(string), try func(
 		select {
 		case <-time.After(checkInterval):
 		case <-ctx.Done():
-			if cause := context.Cause(ctx); errors.Is(cause, context.DeadlineExceeded) {
-				return fmt.Errorf("timed out: %w", last)
-			}
-			return fmt.Errorf("%w: %w", context.Cause(ctx), last)
+			return waitEnded(ctx, last)
 		}
 	}
+}
+
+// waitEnded returns the error of a wait whose context is done, given the error of its last attempt.
+// After a timeout, the result wraps only the attempt's error: a check that failed until the timeout
+// has a definite result, unlike a request that timed out.
+func waitEnded(ctx context.Context, last error) error {
+	cause := context.Cause(ctx)
+	if wait, ok := errors.AsType[*fleet.WaitError](cause); ok {
+		return fmt.Errorf("%s: %w", wait.Error(), last)
+	}
+	if errors.Is(cause, context.DeadlineExceeded) {
+		return fmt.Errorf("timed out: %w", last)
+	}
+	return fmt.Errorf("%w: %w", cause, last)
 }
 
 // latestCause returns the error that best explains why a wait is not over, given the errors of the

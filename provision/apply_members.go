@@ -41,7 +41,7 @@ func (t *task) changeMemberList(ctx context.Context, change func(context.Context
 	if err != nil {
 		return fact.Record{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, gateTimeout)
+	ctx, cancel := t.executor.Fleet.WithTimeout(ctx, gateTimeout)
 	defer cancel()
 	return fact.Record{}, stale(change(ctx, members, config))
 }

@@ -13,7 +13,7 @@ func applyNode(ctx context.Context, t *task, n resource.Node) (fact.Record, erro
 	if err != nil {
 		return fact.Record{}, err
 	}
-	patching, cancel := context.WithTimeout(ctx, gateTimeout)
+	patching, cancel := t.executor.Fleet.WithTimeout(ctx, gateTimeout)
 	defer cancel()
 	t.report("waiting for the kubelet to register")
 	if err := client.ApplyNode(patching, n); err != nil || n.Schedule != resource.Drained {

@@ -22,7 +22,7 @@ func applyObject(ctx context.Context, t *task, o resource.Object) (fact.Record, 
 	if o.Addon {
 		return t.item.Change.Record, t.changeAddon(ctx, func(ctx context.Context) error { return client.ApplyObject(ctx, o, t.seen()) })
 	}
-	ctx, cancel := context.WithTimeout(ctx, gateTimeout)
+	ctx, cancel := t.executor.Fleet.WithTimeout(ctx, gateTimeout)
 	defer cancel()
 	if t.item.Change.Action == resource.Verify { // only CoreDNS has this action; a later step checks that its pods are healthy
 		return t.item.Change.Record, client.ReplaceCrashed(ctx, plan.DNSPods)
@@ -71,7 +71,7 @@ func removeObject(ctx context.Context, t *task, o resource.Orphan) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, gateTimeout)
+	ctx, cancel := t.executor.Fleet.WithTimeout(ctx, gateTimeout)
 	defer cancel()
 	live, _ := t.facts().LiveObject(o.Was.Name())
 	return t.executor.untilStopped(ctx, func(ctx context.Context) error {

@@ -98,7 +98,8 @@ func (t *task) issuedBy(c resource.RotatedCertificate) resource.RotatedCertifica
 
 // awaitCertificate waits for a kubelet's certificate and checks that it matches c.
 func (t *task) awaitCertificate(ctx context.Context, c resource.RotatedCertificate) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, joinTimeout, fmt.Errorf("the kubelet did not receive a certificate within %s; check its log: journalctl -u %s", joinTimeout, c.Unit))
+	limit := t.executor.Fleet.Scaled(joinTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("the kubelet did not receive a certificate within %s (cluster.timeout_factor); check its log: journalctl -u %s", limit, c.Unit))
 	defer cancel()
 	link := shell.Quote(c.Wanted.Path)
 	for {

@@ -25,7 +25,8 @@ func applyServingCertificate(ctx context.Context, t *task, s resource.ServingCer
 	}
 	c := s.Certificate
 	t.report("waiting for the kubelet to request its serving certificate")
-	ctx, cancel := context.WithTimeoutCause(ctx, servingTimeout, fmt.Errorf("the kubelet did not receive a serving certificate within %s", servingTimeout))
+	limit := t.executor.Fleet.Scaled(servingTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("the kubelet did not receive a serving certificate within %s (cluster.timeout_factor)", limit))
 	defer cancel()
 	own := map[string]resource.Certificate{c.Wanted.CommonName: c.Wanted}
 	var refused string

@@ -30,7 +30,7 @@ func (e clusterTokens) create(ctx context.Context, lifetime time.Duration) (toke
 		// Wait for the controller manager, which signs CSRs, before any kubelet gets the token. If
 		// a kubelet's CSR is not signed within a few seconds, the kubelet backs off for another 20
 		// s.
-		waiting, cancel := context.WithTimeout(ctx, patchTimeout/2)
+		waiting, cancel := context.WithTimeout(ctx, e.Fleet.Scaled(patchTimeout/2))
 		defer cancel()
 		client.AwaitControllers(waiting)
 		token, err = client.CreateToken(ctx, lifetime)
@@ -67,7 +67,7 @@ func (j *bootstrapTokens) token(ctx context.Context, e *Executor) (cluster.Token
 	if n := len(j.tokens); n > 0 && time.Since(j.made) < tokenUse {
 		return j.tokens[n-1], nil
 	}
-	token, err := e.tokens.create(ctx, tokenLifetime)
+	token, err := e.tokens.create(ctx, e.Fleet.Scaled(tokenLifetime))
 	if err != nil {
 		return cluster.Token{}, err
 	}
@@ -81,7 +81,7 @@ func (j *bootstrapTokens) deleteAll(ctx context.Context, e *Executor) {
 	defer j.mu.Unlock()
 	for _, token := range j.tokens {
 		if err := e.tokens.remove(ctx, token); err != nil {
-			e.Fleet.Options.Log(fmt.Sprintf("%s could not be deleted and stays valid for up to %s: %v", token, tokenLifetime, err))
+			e.Fleet.Options.Log(fmt.Sprintf("%s could not be deleted and stays valid for up to %s: %v", token, e.Fleet.Scaled(tokenLifetime), err))
 		}
 	}
 	j.tokens = nil

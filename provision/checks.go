@@ -67,11 +67,11 @@ func (e clusterChecks) try(ctx context.Context, c resource.Check, before process
 		if err != nil {
 			return err
 		}
-		return checkPodAdopted(found[kubelet], found[c.Process])
+		return checkPodAdopted(found[kubelet], found[c.Process], e.Fleet.Scaled(podAdoptionTime))
 	case resource.CheckHealthz:
 		return cluster.Healthz(ctx, e.Fleet.DialFrom(c.Host), c.URL)
 	case resource.CheckDocker:
-		return e.hostScript(ctx, c.Host, "check Docker", "timeout 10 docker version --format '{{.Server.Version}}' >/dev/null\n")
+		return e.hostScript(ctx, c.Host, "check Docker", "timeout $((10 * ${timeout_factor:-1})) docker version --format '{{.Server.Version}}' >/dev/null\n")
 	case resource.CheckContainerd:
 		return e.hostScript(ctx, c.Host, "check containerd", containerdCheck)
 	case resource.CheckEndpoint:
@@ -103,12 +103,12 @@ const podAdoptionTime = 15 * time.Second
 
 // checkPodAdopted returns nil once a restarted kubelet is no longer expected to restart a static
 // pod. That is the case if the kubelet has already restarted the pod, or has been running for
-// podAdoptionTime.
-func checkPodAdopted(kubelet, pod processStatus) error {
+// the given time.
+func checkPodAdopted(kubelet, pod processStatus, enough time.Duration) error {
 	switch {
 	case kubelet.identity == "":
 		return errors.New("the kubelet is not running")
-	case kubelet.age >= podAdoptionTime, pod.identity != "" && !pod.since.Before(kubelet.since):
+	case kubelet.age >= enough, pod.identity != "" && !pod.since.Before(kubelet.since):
 		return nil
 	}
 	return errors.New("the new kubelet may still restart the static pods")
@@ -116,8 +116,8 @@ func checkPodAdopted(kubelet, pod processStatus) error {
 
 // containerdCheck verifies that containerd responds and that its CRI plugin, which the kubelet
 // uses, has started.
-const containerdCheck = `timeout 10 ctr version >/dev/null
-state=$(timeout 10 ctr plugins ls | awk '$2 == "cri" || ($1 == "io.containerd.grpc.v1" && $2 == "cri") { print $NF }')
+const containerdCheck = `timeout $((10 * ${timeout_factor:-1})) ctr version >/dev/null
+state=$(timeout $((10 * ${timeout_factor:-1})) ctr plugins ls | awk '$2 == "cri" || ($1 == "io.containerd.grpc.v1" && $2 == "cri") { print $NF }')
 case "$state" in
 *error*) echo "containerd's CRI plugin failed to start: $state" >&2; exit 1 ;;
 esac
@@ -153,7 +153,7 @@ func (e *Executor) Look(ctx context.Context, d *plan.Delta, checks []resource.Ch
 	failed := map[resource.Check]error{}
 	var mu sync.Mutex
 	panics.Each(len(checks), func(i int) {
-		ctx, cancel := context.WithTimeout(ctx, tryTimeout)
+		ctx, cancel := context.WithTimeout(ctx, e.Fleet.Scaled(tryTimeout))
 		defer cancel()
 		if err := (clusterChecks{Executor: e}).try(ctx, checks[i], anyProcesses, nil); err != nil {
 			err = e.markUnknown(checks[i], err)

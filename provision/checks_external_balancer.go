@@ -96,7 +96,7 @@ func (e clusterChecks) tryExternal(ctx context.Context, endpoint cluster.Instanc
 		return endpoint.Ready(ctx, nil)
 	}
 	return e.reached.reachAll(ctx, inv.Cluster.Endpoint.String(), waiting, from, func(ctx context.Context, host string) (string, error) {
-		ctx, cancel := context.WithTimeout(ctx, externalAsk)
+		ctx, cancel := context.WithTimeout(ctx, e.Fleet.Scaled(externalAsk))
 		defer cancel()
 		instance := endpoint
 		instance.Name, instance.Dial = fmt.Sprintf("%s from %s", inv.Cluster.Endpoint, host), e.Fleet.DialFrom(host)

@@ -107,14 +107,16 @@ func (e clusterChecks) waitReachable(ctx context.Context, g resource.Gate, repor
 	}, func(missing string) { report("waiting for " + missing) })
 	if len(silent) > 0 {
 		return fmt.Errorf("after %s, pods on %s can't reach pods on %s; no further host was changed; "+
-			"to roll back, set the previous network in the inventory and apply again",
+			"to roll back, set the previous network in the inventory and apply again; for slow hosts, raise cluster.timeout_factor",
 			e.timeLimit(), g.Host, strings.Join(silent, ", "))
 	}
 	return err
 }
 
 // timeLimit returns how long to wait for connectivity between hosts.
-func (e clusterChecks) timeLimit() time.Duration { return cmp.Or(e.reachableLimit, reachableTimeout) }
+func (e clusterChecks) timeLimit() time.Duration {
+	return cmp.Or(e.reachableLimit, e.Fleet.Scaled(reachableTimeout))
+}
 
 // untilNoneMissing calls the given function repeatedly until the function returns no hosts. The
 // function lists the hosts that still fail a network check. On timeout, untilNoneMissing returns
@@ -240,7 +242,7 @@ func (e clusterChecks) waitRoutesLearned(ctx context.Context, report func(string
 				report(row.Host + " is waiting for a route to " + missing)
 			})
 			if len(unknown) > 0 {
-				return fmt.Errorf("after %s, %s has learned no route to the pods on %s; the previous network was not removed",
+				return fmt.Errorf("after %s, %s has learned no route to the pods on %s; the previous network was not removed; for slow hosts, raise cluster.timeout_factor",
 					e.timeLimit(), row.Host, strings.Join(unknown, ", "))
 			}
 			return err

@@ -40,7 +40,7 @@ func (e clusterChecks) processes(ctx context.Context, r plan.Rollout) (processes
 	}
 	p.passing = map[resource.Check]bool{}
 	for _, c := range r.After {
-		attempt, cancel := context.WithTimeout(ctx, tryTimeout)
+		attempt, cancel := context.WithTimeout(ctx, e.Fleet.Scaled(tryTimeout))
 		p.passing[c] = e.try(attempt, c, anyProcesses, nil) == nil
 		cancel()
 	}
@@ -49,7 +49,7 @@ func (e clusterChecks) processes(ctx context.Context, r plan.Rollout) (processes
 
 // waitBeforeChange implements checker.
 func (e clusterChecks) waitBeforeChange(ctx context.Context, r plan.Rollout, report func(string)) error {
-	ctx, cancel := context.WithTimeout(ctx, beforeTimeout)
+	ctx, cancel := e.Fleet.WithTimeout(ctx, beforeTimeout)
 	defer cancel()
 	for _, g := range r.Before {
 		if err := e.await(ctx, newWatch(e, g.Watches).toleratingChanged(), report, func(ctx context.Context) error { return e.tryGate(ctx, g) }); err != nil {
@@ -65,7 +65,7 @@ func (e clusterChecks) waitAfterChange(ctx context.Context, r plan.Rollout, befo
 	if before.reloaded {
 		limit = reloadTimeout
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := e.Fleet.WithTimeout(ctx, limit)
 	defer cancel()
 	byHost := processesOf(r.After)
 	var now processes

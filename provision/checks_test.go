@@ -33,7 +33,7 @@ func TestStaticPodsAreAdopted(t *testing.T) {
 		{"left as it was", old, processStatus{identity: "a", since: begun.Add(-time.Minute)}, true},
 		{"no kubelet", processStatus{age: time.Hour}, processStatus{identity: "a"}, false},
 	} {
-		if err := checkPodAdopted(c.kubelet, c.pod); (err == nil) != c.want {
+		if err := checkPodAdopted(c.kubelet, c.pod, podAdoptionTime); (err == nil) != c.want {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}

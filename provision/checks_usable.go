@@ -64,7 +64,7 @@ func (e clusterChecks) awaitAPIEndpoints(ctx context.Context, report func(string
 	for _, h := range e.Fleet.Inventory.With(inventory.RoleMaster) {
 		addresses = append(addresses, h.Address.String())
 	}
-	ctx, cancel := context.WithTimeout(ctx, unusableTimeout)
+	ctx, cancel := e.Fleet.WithTimeout(ctx, unusableTimeout)
 	defer cancel()
 	_ = e.until(ctx, report, func(ctx context.Context) error {
 		client, err := e.kubernetes(ctx)
@@ -103,13 +103,13 @@ func (e clusterChecks) waitUsable(ctx context.Context, report func(string)) erro
 		if cause != hint {
 			hint, since = cause, time.Now()
 		}
-		if errors.As(err, &lost) || hint != "" && time.Since(since) >= unusableTimeout {
+		if errors.As(err, &lost) || hint != "" && time.Since(since) >= e.Fleet.Scaled(unusableTimeout) {
 			return err
 		}
 		select {
 		case <-time.After(usableInterval):
 		case <-ctx.Done():
-			return fmt.Errorf("timed out: %w", last)
+			return waitEnded(ctx, last)
 		}
 	}
 }

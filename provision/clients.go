@@ -57,7 +57,7 @@ func (e *Executor) patch(ctx context.Context, do func(context.Context, *cluster.
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, patchTimeout)
+	ctx, cancel := e.Fleet.WithTimeout(ctx, patchTimeout)
 	defer cancel()
 	return do(ctx, client)
 }

@@ -121,7 +121,7 @@ func (w *watch) poll(ctx context.Context) error {
 	if time.Now().Before(w.next) || ctx.Err() != nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, w.checks.Fleet.Scaled(tryTimeout))
 	defer cancel()
 	w.next = time.Now().Add(watchInterval)
 	before := w.trouble

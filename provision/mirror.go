@@ -80,7 +80,7 @@ func (m *mirror) downloadTo(ctx context.Context, t *task, n neededRelease, name 
 		return "", false
 	}
 	if err == nil {
-		ctx, cancel := ssh.WithTimeout(ctx, host, t.label(), mirrorTimeout)
+		ctx, cancel := ssh.WithTimeout(ctx, host, t.label(), t.executor.Fleet.Scaled(mirrorTimeout))
 		defer cancel()
 		remote, err = t.download(ctx, "https://"+m.address()+"/"+n.sha256, n.sha256, name, m.credentials)
 	}

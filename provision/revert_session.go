@@ -166,7 +166,7 @@ func (t *task) confirm(ctx context.Context, r *reverts, s *revertSession) error 
 		case answer.State == confirm.Gone:
 			return fmt.Errorf("%s: the change can't be confirmed, because its rollback session no longer exists on the host", undone.Host)
 		}
-		if time.Since(begin) > s.Timeout+revertTimeout {
+		if time.Since(begin) > s.Timeout+t.executor.Fleet.Scaled(revertTimeout) {
 			undone.Unseen = true
 			return undone
 		}

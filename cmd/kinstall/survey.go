@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/urfave/cli/v2"
@@ -303,8 +304,12 @@ func blockedAddons(d *plan.Delta) error {
 // the command's flags. The returned function closes the connections.
 func (a *app) connect(c *cli.Context, p *prepared, become ssh.Password, snapshots provision.Snapshots) (connectedFleet, func()) {
 	leave := a.enter(remote)
+	var confirmTimeout time.Duration // 0 selects the default, which depends on the inventory
+	if c.IsSet("confirm-timeout") {
+		confirmTimeout = c.Duration("confirm-timeout")
+	}
 	f := p.connect(fleet.Options{
-		Parallelism: c.Int("parallelism"), ConfirmTimeout: c.Duration("confirm-timeout"), TrustOnFirstUse: c.Bool("trust-on-first-use"),
+		Parallelism: c.Int("parallelism"), ConfirmTimeout: confirmTimeout, TrustOnFirstUse: c.Bool("trust-on-first-use"),
 		Charts: p.charts, BecomePassword: become, LockTimeout: c.Duration("lock-timeout"),
 		Deadlines: fleet.Deadlines{Observe: c.Duration("observe-timeout"), Step: c.Duration("step-timeout")}, OnPanic: a.fault, Log: a.printNotice,
 	}, snapshots)

@@ -34,6 +34,9 @@ type Cluster struct {
 	Hardening string
 	// FeatureGates apply to all Kubernetes components: name → "true" or "false".
 	FeatureGates map[string]string
+	// TimeoutFactor multiplies kinstall's timeouts. The default is 1. It must not affect any file
+	// or object, because changing it must not restart anything.
+	TimeoutFactor int
 }
 
 // The levels of hardening.
@@ -96,6 +99,9 @@ func clusterBlock() *block {
 			{name: "feature_gates", kind: textMap("map of bools", featureGate, oneOf("true", "false")),
 				doc:     "Feature gates for API servers, controller managers, schedulers, kubelets and kube-proxy. A component fails to start if it is given an unknown gate. Gates in a component's own args or settings take precedence.",
 				example: `{ InPlacePodVerticalScaling = true }`},
+			{name: "timeout_factor", kind: number(1, 100), fallback: `1`,
+				doc:     "Multiplies kinstall's [timeouts](../concepts/locks.md#timeouts). Raise it for slow hosts, such as a Raspberry Pi or an emulated machine. Changing it restarts nothing.",
+				example: `4`},
 		},
 	}
 }

@@ -68,7 +68,7 @@ func DigestFingerprint(content []byte) string {
 // workstationSettings lists the settings that configure how kinstall runs, not the cluster. They
 // may differ between workstations, so they get no fingerprint.
 var workstationSettings = []string{
-	"ssh", "rollout", "pki.dir", "pki.encryption", "pki.signer", "encryption.key_file", "preparation.max_clock_skew",
+	"ssh", "rollout", "pki.dir", "pki.encryption", "pki.signer", "encryption.key_file", "preparation.max_clock_skew", "cluster.timeout_factor",
 	"artifacts.source", "artifacts.ca_file", "artifacts.hosts_download", "artifacts.mirror_hosts",
 }
 

@@ -40,6 +40,14 @@ const (
 	tryTimeout = 5 * time.Second
 )
 
+// TimeoutFactor multiplies timeouts for slow hosts. 0 is the same as 1.
+type TimeoutFactor int
+
+// Times multiplies a timeout by the factor.
+func (f TimeoutFactor) Times(timeout time.Duration) time.Duration {
+	return timeout * time.Duration(max(f, 1))
+}
+
 // The function refused reports whether a dial failed because nothing listens on the port. sshd
 // forwards the operating system's error only as text.
 func refused(err error) bool {

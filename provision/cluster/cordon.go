@@ -98,7 +98,7 @@ func (c *Client) Uncordon(ctx context.Context, name, why string) error {
 // patchNode reads a node and patches it, retrying on a conflict. If the node does not exist,
 // patchNode returns the error in the parameter "missing", which may be nil.
 func (c *Client) patchNode(ctx context.Context, what, name string, missing error, patch func(*corev1.Node) ([]byte, error)) error {
-	return retry(ctx, what, apierrors.IsForbidden, func(ctx context.Context) error {
+	return c.retry(ctx, what, apierrors.IsForbidden, func(ctx context.Context) error {
 		var data []byte
 		node, err := c.nodes.Get(ctx, name, metav1.GetOptions{})
 		if err == nil {
@@ -117,7 +117,7 @@ func (c *Client) patchNode(ctx context.Context, what, name string, missing error
 // DeleteNode deletes a Node object, and with it the node's Pod objects. A missing node is not an
 // error.
 func (c *Client) DeleteNode(ctx context.Context, name string) error {
-	return retry(ctx, "delete node "+name, apierrors.IsForbidden, func(ctx context.Context) error {
+	return c.retry(ctx, "delete node "+name, apierrors.IsForbidden, func(ctx context.Context) error {
 		err := c.nodes.Delete(ctx, name, metav1.DeleteOptions{})
 		if apierrors.IsNotFound(err) {
 			return nil

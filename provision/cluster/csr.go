@@ -24,7 +24,7 @@ func decided(csr *certificatesv1.CertificateSigningRequest) bool {
 // ServingRequests returns the pending kubelet serving CSRs, sorted by name.
 func (c *Client) ServingRequests(ctx context.Context) ([]resource.CertificateRequest, error) {
 	var requests []resource.CertificateRequest
-	err := retry(ctx, "list certificate requests", apierrors.IsForbidden, func(ctx context.Context) error {
+	err := c.retry(ctx, "list certificate requests", apierrors.IsForbidden, func(ctx context.Context) error {
 		list, err := c.requests.List(ctx, metav1.ListOptions{FieldSelector: "spec.signerName=" + resource.ServingSigner})
 		if err != nil {
 			return err
@@ -59,7 +59,7 @@ func (c *Client) Decide(ctx context.Context, r resource.CertificateRequest, misf
 	if len(misfits) > 0 {
 		condition.Type, condition.Reason, condition.Message = certificatesv1.CertificateDenied, "NotInInventory", strings.Join(misfits, "; ")
 	}
-	err = retry(ctx, fmt.Sprintf("approve or deny certificate request %q", r.Name), apierrors.IsForbidden, func(ctx context.Context) error {
+	err = c.retry(ctx, fmt.Sprintf("approve or deny certificate request %q", r.Name), apierrors.IsForbidden, func(ctx context.Context) error {
 		csr, err := c.requests.Get(ctx, r.Name, metav1.GetOptions{})
 		switch {
 		case apierrors.IsNotFound(err):

@@ -92,7 +92,7 @@ func (c *Client) refusesAddress(ctx context.Context, address string) (string, er
 // that the wanted addresses are still available. If either check fails, it changes nothing and
 // returns ErrMoved.
 func (c *Client) RecreateDNSService(ctx context.Context, object resource.Object, seen fact.DNSService) error {
-	err := retry(ctx, "recreate "+string(object.ID()), isStartupError, func(ctx context.Context) error {
+	err := c.retry(ctx, "recreate "+string(object.ID()), isStartupError, func(ctx context.Context) error {
 		now, err := c.dnsService(ctx, seen.Wanted)
 		switch {
 		case err != nil || !now.Wrong || !now.Exists:

@@ -272,7 +272,7 @@ const terminatingReason = "it is terminating"
 // evict requests a pod's eviction and returns the reason to keep waiting, or "" if the pod is gone.
 // It also reports whether that reason is a disruption budget.
 func (c *Client) evict(ctx context.Context, pod corev1.Pod) (waiting string, budget bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, evictTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.factor.Times(evictTimeout))
 	defer cancel()
 	eviction := &policyv1.Eviction{
 		ObjectMeta:    metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name},

@@ -133,7 +133,7 @@ func (c *Client) Rewrite(ctx context.Context, resource string, report func(strin
 	from, done := "", 0
 	for {
 		var page *metav1.PartialObjectMetadataList
-		err := retry(ctx, "list "+resource, nil, func(ctx context.Context) (err error) {
+		err := retryRequest(ctx, "list "+resource, nil, 0, func(ctx context.Context) (err error) {
 			page, err = all.List(ctx, metav1.ListOptions{Limit: rewritePage, Continue: from})
 			return err
 		})
@@ -166,7 +166,7 @@ func rewritePageOf(ctx context.Context, all metadata.Getter, resource string, pa
 		object := &page.Items[i]
 		group.Go(func() error {
 			name := object.Namespace + "/" + object.Name
-			return retry(groupCtx, fmt.Sprintf("rewrite %s %s", resource, name), nil, func(ctx context.Context) error {
+			return retryRequest(groupCtx, fmt.Sprintf("rewrite %s %s", resource, name), nil, 0, func(ctx context.Context) error {
 				_, err := all.Namespace(object.Namespace).Patch(ctx, object.Name, types.MergePatchType, []byte("{}"), metav1.PatchOptions{FieldManager: FieldManager})
 				if apierrors.IsNotFound(err) {
 					return nil

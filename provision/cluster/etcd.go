@@ -36,6 +36,8 @@ type Member struct {
 	// be a voter, a learner, or absent from the member list. The health check ignores the member
 	// while it is absent, or while it is a learner that has not started.
 	Moves bool
+	// TimeoutFactor applies to every request to the member.
+	TimeoutFactor TimeoutFactor
 }
 
 // MemberHealth is the health of one member.
@@ -78,7 +80,7 @@ func (h Health) OnlyFull() bool {
 // DisarmFull disarms all NOSPACE alarms. If the database is still over its quota, the next write
 // raises the alarm again.
 func DisarmFull(ctx context.Context, m Member, tlsConfig *tls.Config) error {
-	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, m.TimeoutFactor.Times(tryTimeout))
 	defer cancel()
 	conn, err := connect(m, tlsConfig)
 	if err != nil {
@@ -194,7 +196,7 @@ func connect(m Member, tlsConfig *tls.Config) (*grpc.ClientConn, error) {
 
 // queryMember queries one member once. Callers that wait must retry.
 func queryMember(ctx context.Context, m Member, tlsConfig *tls.Config) memberResponse {
-	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, m.TimeoutFactor.Times(tryTimeout))
 	defer cancel()
 	conn, err := connect(m, tlsConfig)
 	if err != nil {

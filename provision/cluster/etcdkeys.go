@@ -132,7 +132,7 @@ func onFirstMember(ctx context.Context, members []Member, tlsConfig *tls.Config,
 }
 
 func onMember(ctx context.Context, m Member, tlsConfig *tls.Config, do func(context.Context, *grpc.ClientConn) error) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, m.TimeoutFactor.Times(tryTimeout))
 	defer cancel()
 	var conn *grpc.ClientConn
 	if conn, err = connect(m, tlsConfig); err != nil {

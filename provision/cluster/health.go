@@ -79,7 +79,7 @@ func (c *Client) Health(ctx context.Context, withDNS bool) (fact.Health, error) 
 // serverTime reads the API server's clock, so that a wrong clock on the workstation
 // does not make recent timestamps look old.
 func (c *Client) serverTime(ctx context.Context) (time.Time, error) {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, c.factor.Times(30*time.Second))
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, c.core.Get().AbsPath("/version").URL().String(), nil)
 	if err != nil {

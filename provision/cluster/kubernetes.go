@@ -36,6 +36,8 @@ type Server struct {
 	Name    string // the host's name, for messages
 	Address string // "HOST:PORT", as seen from the far end of Dial's tunnel
 	Dial    DialFunc
+	// TimeoutFactor applies to connections to this server, and to the requests of an Instance.
+	TimeoutFactor TimeoutFactor
 }
 
 // Config describes how to reach the Kubernetes API.
@@ -45,6 +47,8 @@ type Config struct {
 	// TLS holds the CAs and the administrator's certificate. Its ServerName must be in every API
 	// server's certificate, and defaults to "kubernetes.default.svc".
 	TLS *tls.Config
+	// TimeoutFactor applies to every request.
+	TimeoutFactor TimeoutFactor
 }
 
 // Client talks to the Kubernetes API. It is safe for concurrent use.
@@ -60,6 +64,7 @@ type Client struct {
 	kinds     *kinds
 	helm      *helm.Client
 	transport *http.Transport
+	factor    TimeoutFactor
 }
 
 // New prepares a client; no connection is made before the first request.
@@ -71,22 +76,22 @@ func New(config Config) (*Client, error) {
 	if tlsConfig.ServerName == "" {
 		tlsConfig.ServerName = "kubernetes.default.svc"
 	}
-	candidates := &candidates{servers: config.Servers}
+	candidates, factor := &candidates{servers: config.Servers}, config.TimeoutFactor
 	transport := &http.Transport{
 		DialContext:         candidates.dial,
 		TLSClientConfig:     tlsConfig,
-		TLSHandshakeTimeout: 10 * time.Second,
+		TLSHandshakeTimeout: factor.Times(10 * time.Second),
 		ForceAttemptHTTP2:   true,
 		IdleConnTimeout:     time.Minute,
 		// Pings detect a host that lost power, which never closes its connections.
-		HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 5 * time.Second},
+		HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: factor.Times(5 * time.Second)},
 	}
 	restConfig := &rest.Config{
 		Host:           "https://" + tlsConfig.ServerName,
 		Transport:      transport,
 		QPS:            200,
 		Burst:          400,
-		Timeout:        30 * time.Second,
+		Timeout:        factor.Times(30 * time.Second),
 		UserAgent:      "kinstall",
 		WarningHandler: rest.NoWarnings{},
 	}
@@ -122,6 +127,7 @@ func New(config Config) (*Client, error) {
 		metadata:  objects,
 		kinds:     &kinds{client: core.RESTClient(), groups: map[schema.GroupVersion][]metav1.APIResource{}},
 		transport: transport,
+		factor:    factor,
 	}, nil
 }
 
@@ -153,7 +159,7 @@ func (c *candidates) dial(ctx context.Context, network, _ string) (net.Conn, err
 	for i := range c.servers {
 		n := (first + i) % len(c.servers)
 		server := c.servers[n]
-		try, cancel := context.WithTimeout(ctx, tryTimeout)
+		try, cancel := context.WithTimeout(ctx, server.TimeoutFactor.Times(tryTimeout))
 		conn, err := server.Dial(try, network, server.Address)
 		cancel()
 		if err == nil {
@@ -201,7 +207,12 @@ const startupTimeout = time.Minute
 // retry repeats a request until it succeeds, it fails permanently, or ctx ends. The optional
 // settling callback identifies errors that are expected while a new API server initializes. Such
 // errors are retried only until startupTimeout.
-func retry(ctx context.Context, what string, settling func(error) bool, try func(context.Context) error) error {
+func (c *Client) retry(ctx context.Context, what string, settling func(error) bool, try func(context.Context) error) error {
+	return retryRequest(ctx, what, settling, c.factor.Times(startupTimeout), try)
+}
+
+// retryRequest is Client.retry with the given startup timeout.
+func retryRequest(ctx context.Context, what string, settling func(error) bool, startup time.Duration, try func(context.Context) error) error {
 	started := time.Now()
 	for {
 		err := try(ctx)
@@ -210,7 +221,7 @@ func retry(ctx context.Context, what string, settling func(error) bool, try func
 			return nil
 		case ctx.Err() != nil:
 		case transient(err):
-		case settling != nil && settling(err) && time.Since(started) < startupTimeout:
+		case settling != nil && settling(err) && time.Since(started) < startup:
 		default:
 			return fmt.Errorf("%s: %w", what, err)
 		}

@@ -131,7 +131,11 @@ func isTemporary(err error) bool {
 // The method attempt verifies the member list and tries the change once. It returns the name of the
 // leader that it contacted, or "" if no leader responded.
 func (c listChange) attempt(ctx context.Context, members []Member, tlsConfig *tls.Config) (through string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
+	var factor TimeoutFactor
+	for _, m := range members {
+		factor = max(factor, m.TimeoutFactor)
+	}
+	ctx, cancel := context.WithTimeout(ctx, factor.Times(tryTimeout))
 	defer cancel()
 	s, err := memberStatusesOf(ctx, members, tlsConfig)
 	if err != nil {

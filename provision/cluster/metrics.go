@@ -31,7 +31,7 @@ type metric struct {
 
 // The method metrics queries an API server for the named metrics.
 func (i Instance) metrics(ctx context.Context, names ...string) ([]metric, error) {
-	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, i.TimeoutFactor.Times(metricsTimeout))
 	defer cancel()
 	response, err := i.get(ctx, "/metrics")
 	if err != nil {

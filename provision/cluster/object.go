@@ -75,7 +75,7 @@ func (c *Client) ApplyObject(ctx context.Context, object resource.Object, seen *
 		annotations[resource.AppliedAnnotation] = object.Digest()
 		want.SetAnnotations(annotations)
 	}
-	return secrets.Error(retry(ctx, "apply "+string(object.ID()), isStartupError, func(ctx context.Context) error {
+	return secrets.Error(c.retry(ctx, "apply "+string(object.ID()), isStartupError, func(ctx context.Context) error {
 		endpoint, err := c.resourceFor(ctx, want.GroupVersionKind(), want.GetNamespace())
 		if err != nil {
 			return err

@@ -58,7 +58,7 @@ func (c *Client) DeleteObject(ctx context.Context, id resource.ID) error {
 // differs from the object's UID, the object was recreated since the plan, and the error matches
 // ErrMoved.
 func (c *Client) DeleteUnwanted(ctx context.Context, id resource.ID, uid string, wanted []resource.ID) error {
-	return retry(ctx, "delete "+string(id), apierrors.IsForbidden, func(ctx context.Context) error {
+	return c.retry(ctx, "delete "+string(id), apierrors.IsForbidden, func(ctx context.Context) error {
 		endpoint, live, err := c.resolve(ctx, id)
 		if err != nil || live == nil || identityOf(live).Keep {
 			return err

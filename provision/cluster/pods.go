@@ -160,7 +160,7 @@ func (c *Client) warnings(ctx context.Context, namespace string) (map[string]str
 // unavailable. If the container has restarted, it reads the previous log.
 func (c *Client) lastLoggedError(ctx context.Context, pod *corev1.Pod) string {
 	lines := int64(crashLines)
-	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.factor.Times(tryTimeout))
 	defer cancel()
 	running := slices.ContainsFunc(pod.Status.ContainerStatuses, func(s corev1.ContainerStatus) bool { return s.State.Running != nil })
 	log, err := c.pods.Pods(pod.Namespace).GetLogs(pod.Name, &corev1.PodLogOptions{Previous: running, TailLines: &lines}).DoRaw(ctx)

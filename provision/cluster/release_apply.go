@@ -36,7 +36,7 @@ func (c *Client) ApplyRelease(ctx context.Context, r *Release, shared []resource
 			continue
 		}
 		id := resource.ObjectOf(o).ID()
-		err := retry(ctx, "take over "+string(id), nil, func(ctx context.Context) error {
+		err := c.retry(ctx, "take over "+string(id), nil, func(ctx context.Context) error {
 			endpoint, live, err := c.resolve(ctx, id)
 			if live != nil {
 				_, err = renameManager(ctx, endpoint, live, o.Found.TakenFrom, helm.FieldManager)
@@ -77,7 +77,7 @@ func (c *Client) AwaitCRDs(ctx context.Context, crds []resource.ID) (versions []
 			defined = append(defined, helm.DefinedVersions([]helm.Object{{Unstructured: live}})...)
 		}
 	}
-	err = retry(ctx, "wait for CRDs", isStartupError, func(ctx context.Context) (err error) {
+	err = c.retry(ctx, "wait for CRDs", isStartupError, func(ctx context.Context) (err error) {
 		versions, err = c.APIVersions(ctx)
 		if i := slices.IndexFunc(defined, func(version string) bool { return !slices.Contains(versions, version) }); i >= 0 && err == nil {
 			return fmt.Errorf("%s: %w", defined[i], errNoKind)

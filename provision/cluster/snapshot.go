@@ -66,7 +66,7 @@ func newSnapshot(ctx context.Context, m Member, tlsConfig *tls.Config) (s *Snaps
 	if err != nil {
 		return nil, false, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, m.TimeoutFactor.Times(tryTimeout))
 	defer cancel()
 	status, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
 	if err != nil {

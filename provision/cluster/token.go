@@ -47,7 +47,7 @@ func (c *Client) CreateToken(ctx context.Context, lifetime time.Duration) (Token
 	// five random bits.
 	token := Token{id: strings.ToLower(rand.Text()[:6]), secret: strings.ToLower(rand.Text()[:16])}
 	created := &corev1.Secret{}
-	err := retry(ctx, "create "+token.String(), apierrors.IsForbidden, func(ctx context.Context) error {
+	err := c.retry(ctx, "create "+token.String(), apierrors.IsForbidden, func(ctx context.Context) error {
 		secret := &corev1.Secret{
 			ObjectMeta: metav1.ObjectMeta{Name: token.object(), Namespace: metav1.NamespaceSystem},
 			Type:       corev1.SecretTypeBootstrapToken,
@@ -75,14 +75,14 @@ func (c *Client) CreateToken(ctx context.Context, lifetime time.Duration) (Token
 	if err != nil {
 		return Token{}, err
 	}
-	err = retry(ctx, "enable "+token.String(), nil, func(ctx context.Context) error {
+	err = c.retry(ctx, "enable "+token.String(), nil, func(ctx context.Context) error {
 		_, err := c.secrets.Patch(ctx, token.object(), types.MergePatchType, patch, metav1.PatchOptions{FieldManager: FieldManager})
 		return err
 	})
 	if err != nil {
 		// Delete the token. If the patch was applied, the token is enabled. If not, the token has
 		// no expiry time, so Kubernetes would never clean it up.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tryTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.factor.Times(tryTimeout))
 		defer cancel()
 		return Token{}, errors.Join(err, c.DeleteToken(ctx, token))
 	}
@@ -102,7 +102,7 @@ func (c *Client) AwaitControllers(ctx context.Context) {
 
 // DeleteToken deletes a token. A missing token is not an error.
 func (c *Client) DeleteToken(ctx context.Context, token Token) error {
-	return retry(ctx, fmt.Sprintf("delete %s", token), nil, func(ctx context.Context) error {
+	return c.retry(ctx, fmt.Sprintf("delete %s", token), nil, func(ctx context.Context) error {
 		err := c.secrets.Delete(ctx, token.object(), metav1.DeleteOptions{})
 		if apierrors.IsNotFound(err) {
 			return nil

@@ -48,7 +48,7 @@ const rootConfigMap = "kube-root-ca.crt"
 // their namespace. It first waits until all namespaces have the certificates.
 func (c *Client) BeforeAuthority(ctx context.Context, certificates []byte) (Outdated, error) {
 	told := map[string]time.Time{}
-	err := retry(ctx, "wait for the API server's CA in all namespaces", nil, func(ctx context.Context) error {
+	err := c.retry(ctx, "wait for the API server's CA in all namespaces", nil, func(ctx context.Context) error {
 		list, err := c.dynamic.Resource(corev1.SchemeGroupVersion.WithResource("configmaps")).List(ctx, metav1.ListOptions{
 			FieldSelector: fields.OneTermEqualSelector(metav1.ObjectNameField, rootConfigMap).String(),
 		})
@@ -205,7 +205,7 @@ func (c *Client) BeginRestart(ctx context.Context, w Workload) error {
 	if err != nil {
 		return err
 	}
-	return retry(ctx, "restart "+w.String(), nil, func(ctx context.Context) error {
+	return c.retry(ctx, "restart "+w.String(), nil, func(ctx context.Context) error {
 		_, err := c.endpointOf(w).Patch(ctx, w.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: FieldManager})
 		return err
 	})
@@ -216,7 +216,7 @@ func (c *Client) restart(ctx context.Context, w Workload) error {
 		return err
 	}
 	endpoint := c.endpointOf(w)
-	return retry(ctx, w.String()+" replaces its pods", nil, func(ctx context.Context) error {
+	return c.retry(ctx, w.String()+" replaces its pods", nil, func(ctx context.Context) error {
 		found, err := endpoint.Get(ctx, w.Name, metav1.GetOptions{})
 		if err != nil {
 			return err

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/cluster"
 )
 
 // Deadlines limits the total duration of operations on a host. An operation that exceeds its limit
@@ -21,6 +22,8 @@ type Deadlines struct {
 	// Notice is the delay before slow hosts are reported, and the interval between reports. The
 	// default is 10 s.
 	Notice time.Duration
+
+	factor cluster.TimeoutFactor // multiplies the defaults, except that of Notice
 }
 
 // The defaults of Deadlines.
@@ -33,8 +36,8 @@ const (
 )
 
 func (d Deadlines) withDefaults() Deadlines {
-	d.Lock = cmp.Or(d.Lock, defaultLockTime)
-	d.Observe = cmp.Or(d.Observe, defaultObserveTime)
+	d.Lock = cmp.Or(d.Lock, d.factor.Times(defaultLockTime))
+	d.Observe = cmp.Or(d.Observe, d.factor.Times(defaultObserveTime))
 	d.Notice = cmp.Or(d.Notice, defaultNotice)
 	return d
 }
@@ -46,7 +49,7 @@ func (d Deadlines) OfStep(kind resource.Kind) time.Duration {
 	case d.Step > 0:
 		return d.Step
 	case kind == "" || kind == resource.KindArtifact || kind == resource.KindImage || kind == resource.KindEtcdSnapshot || kind == resource.KindPackage || kind == resource.KindReset:
-		return LongStepTime
+		return d.factor.Times(LongStepTime)
 	}
-	return defaultStepTime
+	return d.factor.Times(defaultStepTime)
 }

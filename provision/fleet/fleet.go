@@ -19,6 +19,7 @@ import (
 	"github.com/kinstall/kinstall/internal/helm"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/panics"
+	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -28,7 +29,7 @@ const DefaultParallelism = 32
 // DefaultConfirmTimeout is the default for Options.ConfirmTimeout.
 const DefaultConfirmTimeout = time.Minute
 
-// Options configure a Fleet.
+// Options configure a Fleet. The default timeouts are multiplied by cluster.timeout_factor.
 type Options struct {
 	Parallelism int // DefaultParallelism if 0
 	// ConfirmTimeout is how long a host waits for kinstall to confirm a change that may break SSH
@@ -108,8 +109,10 @@ type Machine struct {
 // New returns the fleet of an inventory. It opens no connections.
 func New(inv *inventory.Inventory, cas Authorities, options Options) *Fleet {
 	options.Parallelism = cmp.Or(options.Parallelism, DefaultParallelism)
-	options.ConfirmTimeout = cmp.Or(options.ConfirmTimeout, DefaultConfirmTimeout)
-	options.RetakeTimeout = cmp.Or(options.RetakeTimeout, DefaultRetakeTimeout)
+	factor := cluster.TimeoutFactor(inv.Cluster.TimeoutFactor)
+	options.ConfirmTimeout = cmp.Or(options.ConfirmTimeout, factor.Times(DefaultConfirmTimeout))
+	options.RetakeTimeout = cmp.Or(options.RetakeTimeout, factor.Times(DefaultRetakeTimeout))
+	options.Deadlines.factor = factor
 	options.Deadlines = options.Deadlines.withDefaults()
 	if options.Log == nil {
 		options.Log = func(string) {}

@@ -85,9 +85,9 @@ lines() { # COUNT: prints the next COUNT lines of the script's input
 		kinstall_text=${kinstall_text#*"$nl"} left=$((left-1))
 	done
 }
-systemctl() { timeout --foreground -k 10 300 systemctl "$@"; }
-docker() { timeout --foreground -k 10 1500 docker "$@"; }
-ctr() { timeout --foreground -k 10 1500 ctr "$@"; }
+systemctl() { timeout --foreground -k 10 $((300 * ${timeout_factor:-1})) systemctl "$@"; }
+docker() { timeout --foreground -k 10 $((1500 * ${timeout_factor:-1})) docker "$@"; }
+ctr() { timeout --foreground -k 10 $((1500 * ${timeout_factor:-1})) ctr "$@"; }
 umask 077
 nl='
 '

@@ -69,7 +69,7 @@ func (m *Machine) Change(ctx context.Context, command ssh.Command) (ssh.Result, 
 	}
 	ctx, cancel := ssh.WithTimeout(ctx, name, command.Label, m.fleet.Options.Deadlines.OfStep(""))
 	defer cancel()
-	command.Script = opening(ctx) + command.Script
+	command.Script = m.fleet.factorScript() + opening(ctx) + command.Script
 	for attempt := 1; ; attempt++ {
 		lock, err := m.fleet.locked(ctx, m)
 		if err != nil {
@@ -120,7 +120,7 @@ func (m *Machine) outcome(ctx context.Context, command ssh.Command, id string, u
 		over := ctx.Err() != nil
 		asking, cancel := ctx, context.CancelFunc(func() {})
 		if over {
-			limit := killTimeout
+			limit := m.fleet.Scaled(killTimeout)
 			if errors.Is(ctx.Err(), context.Canceled) {
 				limit = interruptTimeout
 			}
@@ -152,6 +152,7 @@ func (m *Machine) read(ctx context.Context, command ssh.Command) (ssh.Result, er
 	}
 	ctx, cancel := ssh.WithTimeout(ctx, m.Host.Name, command.Label, m.fleet.Options.Deadlines.Observe)
 	defer cancel()
+	command.Script = m.fleet.factorScript() + command.Script
 	for attempt := 1; ; attempt++ {
 		result, err := m.SSH().Run(ctx, command)
 		if !ssh.IsConnectionLost(err) || attempt == Attempts || ctx.Err() != nil {

@@ -78,7 +78,7 @@ const approveTimeout = 2 * time.Minute
 // a CSR if its user, groups, names and addresses match the inventory. On error, it still returns
 // the decisions made so far.
 func (f *Fleet) ApproveRequests(ctx context.Context, p *plan.Plan) ([]Decision, error) {
-	return f.approveWithin(ctx, p, approveTimeout)
+	return f.approveWithin(ctx, p, f.Scaled(approveTimeout))
 }
 
 func (f *Fleet) approveWithin(ctx context.Context, p *plan.Plan, limit time.Duration) ([]Decision, error) {
@@ -96,7 +96,7 @@ func (f *Fleet) approveWithin(ctx context.Context, p *plan.Plan, limit time.Dura
 		return nil, err
 	}
 	defer client.Close()
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s", limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, &WaitError{After: limit})
 	defer cancel()
 	return DecideRequests(ctx, client, wanted)
 }

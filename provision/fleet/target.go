@@ -12,7 +12,10 @@ import (
 // precedence over the user's SSH configuration. To find the host's entry in that configuration, it
 // uses the host's SSH address from the inventory. Without an SSH address, it uses the host's name
 // or its cluster address.
-func (f *Fleet) target(host inventory.Host) ssh.Target { return targetBy(f.Options.SSHConfig, host) }
+func (f *Fleet) target(host inventory.Host) ssh.Target {
+	host.SSH.Timeout = f.Scaled(host.SSH.Timeout)
+	return targetBy(f.Options.SSHConfig, host)
+}
 
 func targetBy(config *ssh.Config, host inventory.Host) ssh.Target {
 	said := host.SSH

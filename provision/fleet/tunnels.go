@@ -20,7 +20,7 @@ func (f *Fleet) ClientTLS(ca string) (*tls.Config, error) {
 	if ca == plan.AuthorityKubernetes {
 		groups = []string{"system:masters"}
 	}
-	return f.Authorities.ClientTLS(ca, plan.EtcdClient, groups, adminLifetime)
+	return f.Authorities.ClientTLS(ca, plan.EtcdClient, groups, f.Scaled(adminLifetime))
 }
 
 // Kubernetes returns a client for the API servers on the given control-plane nodes, tunneled
@@ -40,13 +40,13 @@ func (f *Fleet) Kubernetes(ctx context.Context, masters []string) (*cluster.Clie
 	if len(servers) == 0 {
 		return nil, cluster.ErrNoAPI
 	}
-	return cluster.New(cluster.Config{Servers: servers, TLS: config})
+	return cluster.New(cluster.Config{Servers: servers, TLS: config, TimeoutFactor: f.timeoutFactor()})
 }
 
 // APIServer returns the API server on one control-plane node, tunneled through that host.
 func (f *Fleet) APIServer(name string) cluster.Server {
 	h, _ := f.Inventory.Host(name)
-	return cluster.Server{Name: name, Address: net.JoinHostPort(h.Address.String(), strconv.Itoa(inventory.APIPort)), Dial: f.DialFrom(name)}
+	return cluster.Server{Name: name, Address: net.JoinHostPort(h.Address.String(), strconv.Itoa(inventory.APIPort)), Dial: f.DialFrom(name), TimeoutFactor: f.timeoutFactor()}
 }
 
 // Etcd returns the etcd members on the reachable hosts, and the client credentials for them.
@@ -80,6 +80,8 @@ func (f *Fleet) EtcdMember(name string) cluster.Member {
 		Name:      name,
 		ClientURL: "https://" + net.JoinHostPort(address.String(), strconv.Itoa(plan.EtcdClientPort)),
 		Dial:      f.DialFrom(name),
+
+		TimeoutFactor: f.timeoutFactor(),
 	}
 }
 

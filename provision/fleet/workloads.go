@@ -38,7 +38,7 @@ func (f *Fleet) Outdated(ctx context.Context, ca string, next resource.Stage) (c
 	if err != nil {
 		return cluster.Outdated{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, publishCATimeout)
+	ctx, cancel := f.WithTimeout(ctx, publishCATimeout)
 	defer cancel()
 	return client.BeforeAuthority(ctx, certificates)
 }
@@ -50,7 +50,7 @@ func (f *Fleet) Restart(ctx context.Context, workloads []cluster.Workload, told 
 		return err
 	}
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
+	ctx, cancel := f.WithTimeout(ctx, restartTimeout)
 	defer cancel()
 	return client.Restart(ctx, workloads, told)
 }

@@ -556,7 +556,7 @@ journal() {
 	shift 2
 	out=$(
 		{
-			timeout 5 journalctl --no-pager -q -o cat -n "$journal_lines" "$@" 2>/dev/null
+			timeout $((5 * ${timeout_factor:-1})) journalctl --no-pager -q -o cat -n "$journal_lines" "$@" 2>/dev/null
 			echo "status $?"
 		} | tr -d '\000' | grep -e "$journal_pattern" -e '^status [0-9]*$' | tail -c 16384
 	)
@@ -789,15 +789,15 @@ ask_switches() {
 		index=${line%% *} path=${line##* }
 		bridge=${line#* }
 		bridge=${bridge%% *}
-		if ! has ovs-vsctl || ! out=$(timeout 10 ovs-vsctl -t 5 get bridge "$bridge" datapath_type fail_mode 2>/dev/null) ||
-			! ports=$(timeout 10 ovs-vsctl -t 5 list-ports "$bridge" 2>/dev/null) ||
-			! ports=$(timeout 10 ovs-vsctl -t 5 -f json --columns=name,type,options,error list interface $ports 2>/dev/null); then
+		if ! has ovs-vsctl || ! out=$(timeout $((10 * ${timeout_factor:-1})) ovs-vsctl -t $((5 * ${timeout_factor:-1})) get bridge "$bridge" datapath_type fail_mode 2>/dev/null) ||
+			! ports=$(timeout $((10 * ${timeout_factor:-1})) ovs-vsctl -t $((5 * ${timeout_factor:-1})) list-ports "$bridge" 2>/dev/null) ||
+			! ports=$(timeout $((10 * ${timeout_factor:-1})) ovs-vsctl -t $((5 * ${timeout_factor:-1})) -f json --columns=name,type,options,error list interface $ports 2>/dev/null); then
 			answer "$index" ok absent
 			continue
 		fi
 		flows=
 		if [ "$path" != - ] && [ -e "$path" ]; then
-			flows=$(timeout 10 ovs-ofctl -t 5 -O OpenFlow14 --names diff-flows "$bridge" "$path" 2>&1)
+			flows=$(timeout $((10 * ${timeout_factor:-1})) ovs-ofctl -t $((5 * ${timeout_factor:-1})) -O OpenFlow14 --names diff-flows "$bridge" "$path" 2>&1)
 			status=$?
 			case $status in
 			0 | 2) ;;
@@ -813,7 +813,7 @@ ask_switches() {
 ask_images() {
 	if [ "$images" = 0 ]; then return; fi
 	if [ -S /run/containerd/containerd.sock ] && has ctr &&
-		out=$(timeout 5 ctr -n k8s.io images ls 2>/dev/null); then
+		out=$(timeout $((5 * ${timeout_factor:-1})) ctr -n k8s.io images ls 2>/dev/null); then
 		answer images ok "observable$nl$out"
 	else
 		answer images ok unobservable
@@ -827,7 +827,7 @@ ask_docker_images() {
 		index=${line%% *} reference=${line#* } out=
 		if [ "$observable" = no ]; then
 			answer "$index" ok unobservable
-		elif has docker && out=$(timeout 10 docker image inspect --format '{{.Id}}' -- "$reference" 2>&1); then
+		elif has docker && out=$(timeout $((10 * ${timeout_factor:-1})) docker image inspect --format '{{.Id}}' -- "$reference" 2>&1); then
 			answer "$index" ok "$out"
 		else
 			case $out in

@@ -199,7 +199,7 @@ func (e *TimeoutError) Unwrap() error { return context.DeadlineExceeded }
 
 // Hint tells the user what to do.
 func (e *TimeoutError) Hint() string {
-	return "log in with ssh and check whether the host is overloaded or hangs; -observe-timeout and -step-timeout allow more time"
+	return "log in with ssh and check whether the host is overloaded or hangs; cluster.timeout_factor, -observe-timeout and -step-timeout allow more time"
 }
 
 // WithTimeout returns a context that times out with a *TimeoutError as its cause. A limit of 0

@@ -1,0 +1,68 @@
+package provision
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
+)
+
+func slowFleet(factor int, options fleet.Options) *fleet.Fleet {
+	return fleet.New(&inventory.Inventory{Cluster: inventory.Cluster{TimeoutFactor: factor}}, nil, options)
+}
+
+func TestTimeoutFactorMultipliesDefaultsButNotFlags(t *testing.T) {
+	limits := func(f *fleet.Fleet) [4]time.Duration {
+		o := f.Options
+		return [4]time.Duration{o.ConfirmTimeout, o.Deadlines.Observe, o.Deadlines.OfStep(resource.KindFile), (&Executor{Fleet: f}).addonTimeout("shop")}
+	}
+	normal, slow := limits(slowFleet(1, fleet.Options{})), limits(slowFleet(3, fleet.Options{}))
+	for i := range normal {
+		if normal[i] == 0 || slow[i] != 3*normal[i] {
+			t.Errorf("factor 1: %v, factor 3: %v", normal, slow)
+		}
+	}
+	flags := fleet.Options{ConfirmTimeout: time.Second, Deadlines: fleet.Deadlines{Observe: time.Second, Step: time.Second}}
+	if got := limits(slowFleet(3, flags)); got != [4]time.Duration{time.Second, time.Second, time.Second, time.Second} {
+		t.Errorf("with flags: %v", got)
+	}
+}
+
+func TestTimeoutFactorExtendsEachAttempt(t *testing.T) {
+	checks := clusterChecks{Executor: &Executor{Fleet: slowFleet(3, fleet.Options{})}}
+	_ = checks.until(t.Context(), func(string) {}, func(ctx context.Context) error {
+		if deadline, _ := ctx.Deadline(); time.Until(deadline) <= 2*tryTimeout {
+			t.Errorf("the attempt has %s", time.Until(deadline))
+		}
+		return nil
+	})
+}
+
+func TestExpiredWaitNamesTimeoutFactor(t *testing.T) {
+	f := slowFleet(3, fleet.Options{})
+	ctx, cancel := f.WithTimeout(t.Context(), time.Millisecond)
+	defer cancel()
+	err := clusterChecks{Executor: &Executor{Fleet: f}}.until(ctx, func(string) {}, func(context.Context) error { return errors.New("not ready") })
+	if want := "timed out after 3ms (cluster.timeout_factor): not ready"; err == nil || err.Error() != want {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}
+
+func TestTimeoutFactorReachesScripts(t *testing.T) {
+	needRoot(t)
+	f := newFleet(t, fleet.Options{}, "shaolin")
+	f.Fleet.Inventory.Cluster.TimeoutFactor = 3
+	m, err := f.Fleet.Connect(t.Context(), "shaolin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := m.Look(t.Context(), "test", "timeout() { echo \"$*\"; }\nsystemctl status\n")
+	if err != nil || !strings.Contains(string(out), " 900 systemctl status") {
+		t.Errorf("%q, %v", out, err)
+	}
+}
