@@ -90,7 +90,13 @@ func (o *output) String() string {
 
 func (w *world) begin(t *testing.T, args ...string) *background {
 	t.Helper()
-	b := &background{Cmd: w.lab.Exec(t.Context(), append([]string{w.kinstall}, args...)...), begin: time.Now(), ended: make(chan error, 1)}
+	return w.background(t, w.lab.Exec(t.Context(), append([]string{w.kinstall}, args...)...))
+}
+
+// background starts a command on the simulated workstation.
+func (w *world) background(t *testing.T, command *exec.Cmd) *background {
+	t.Helper()
+	b := &background{Cmd: command, begin: time.Now(), ended: make(chan error, 1)}
 	b.Dir = w.dir
 	b.Stdout, b.Stderr = &b.stdout, &b.stderr
 	if err := b.Start(); err != nil {
