@@ -18,20 +18,18 @@ func applyImage(ctx context.Context, t *task, i resource.Image) (fact.Record, er
 	if err != nil {
 		return fact.Record{}, err
 	}
-	names, err := release.ArchiveTags(local)
+	names, digests, err := release.ArchiveImages(local)
 	if err != nil {
 		return fact.Record{}, err
 	}
 	if len(names) == 0 {
 		return fact.Record{}, fmt.Errorf("the archive %s contains no image name", i.Location)
 	}
-	// The action Replace means that the host already has an image with this name. If that image is
-	// identical to the image in the archive, only record it and skip the upload.
-	if t.item.Change.Action == resource.Replace && !t.item.Change.RepairsLayers() && len(names) == 1 {
-		if id := release.ArchiveImageID(local); id != "" {
-			if record, err := t.runImport(ctx, adoptScript(i, id)); err != nil || record.Content != "" {
-				return record, err
-			}
+	// Look for the image whatever the plan's action is. The plan also says Create if the runtime was
+	// stopped or too slow to list its images, or has the image only under another name.
+	if !t.item.Change.RepairsLayers() && len(names) == 1 && len(digests) > 0 {
+		if record, err := t.runImport(ctx, adoptScript(i, names[0], digests)); err != nil || record.Content != "" {
+			return record, err
 		}
 	}
 	remote, err := t.transferRelease(ctx, neededRelease{i.Location, i.SHA256})
@@ -79,20 +77,46 @@ func pinScript(i resource.Image) string {
 	return ctr + "label " + shell.Quote(i.Reference) + " io.cri-containerd.pinned=pinned >/dev/null\n"
 }
 
-// adoptScript returns a script that checks whether the host already has a complete copy of the
-// image i.Reference with the given image ID. If so, the script prints the image's digest; otherwise
-// it prints nothing. Comparing the ID is enough, because the ID is computed from the digests of all
-// layers.
-func adoptScript(i resource.Image, id string) string {
+// adoptScript returns a script that looks for a complete copy of an archive's image on the host. If
+// there is one, the script names it i.Reference and prints its digest; otherwise it prints nothing.
+// The other arguments are the image's name and digests in the archive. Only the digests decide
+// whether two images are the same: each is computed from the digests of all layers.
+//
+// In containerd, the script inspects the images that have the wanted name, the name in the archive,
+// or the image ID as their name. The CRI plugin gives that third name to every image.
+func adoptScript(i resource.Image, archived string, digests []string) string {
 	name := shell.Quote(i.Reference)
 	if i.Docker {
-		return fmt.Sprintf("docker image inspect --format '{{.Id}}' -- %s | grep -x -F %s || true\n", name, shell.Quote(id))
+		return fmt.Sprintf(`for id in %s; do
+	if [ "$(docker image inspect --format '{{.Id}}' -- "$id" 2>/dev/null)" = "$id" ]; then
+		docker tag "$id" %s >/dev/null
+		echo "$id"
+		break
+	fi
+done
+`, shell.Join(digests...), name)
 	}
-	return fmt.Sprintf(`digest=$(%scheck | awk -v name=%s '$1 == name && $4 == "complete" && $NF == "true" { print $3 }')
-if [ -n "$digest" ] && ctr -n k8s.io content get "$digest" | grep -q -F %s; then
-	%s	echo "$digest"
-fi
-`, ctr, name, shell.Quote(id), pinScript(i))
+	return fmt.Sprintf(`content() { ctr -n k8s.io content get "$1" 2>/dev/null || true; }
+identifies() { grep -q -F -e %[1]s; }
+same() { # MEDIA_TYPE DIGEST
+	if { echo "$2"; content "$2"; } | identifies; then return; fi
+	case $1 in *index* | *list*) ;; *) return 1 ;; esac
+	# A pulled image has an index, with one manifest for each platform.
+	for manifest in $(content "$2" | grep -o 'sha256:[0-9a-f]*'); do
+		if content "$manifest" | identifies; then return; fi
+	done
+	return 1
+}
+complete=$(%[2]scheck | awk '$4 == "complete" && $NF == "true" { print $1, $2, $3 }')
+for name in %[3]s; do
+	found=$(printf '%%s\n' "$complete" | awk -v name="$name" '$1 == name { print $2, $3 }')
+	if [ -n "$found" ] && same $found; then
+		if [ "$name" != %[4]s ]; then %[2]stag --force "$name" %[4]s >/dev/null; fi
+		%[5]s		echo "${found#* }"
+		break
+	fi
+done
+`, shell.Quote(strings.Join(digests, "\n")), ctr, shell.Join(i.Reference, archived, digests[0]), name, pinScript(i))
 }
 
 // runImport runs an import script and returns a state record with the digest that the script

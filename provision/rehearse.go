@@ -50,8 +50,8 @@ func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
 	case resource.Image:
 		result.Scripts = append(result.Scripts, render.Script{Text: importScript(r, uploaded, []string{r.Reference})})
 		result.Open = "if the image has another name in the archive, it is also tagged with this name"
-		if item.Change.Action == resource.Replace && !item.Change.RepairsLayers() {
-			result.Open = "runs only if the host's image differs from the one in the archive; " + result.Open
+		if !deferred && !item.Change.RepairsLayers() {
+			result.Open = "runs only if the host does not have the archive's image yet; " + result.Open
 		}
 		if deferred {
 			result.Open = "runs only if the image is missing, which is checked during apply; " + result.Open

@@ -31,23 +31,38 @@ const maxIndex = 4 << 20
 // OCI archive, optionally gzip-compressed. If an archive has both formats, ArchiveTags reads the
 // OCI index, as containerd does. The result may be empty, because an image need not have a name.
 func ArchiveTags(archivePath string) ([]string, error) {
+	tags, _, err := ArchiveImages(archivePath)
+	return tags, err
+}
+
+// ArchiveImages returns the same names as ArchiveTags. If the archive has exactly one image, it also
+// returns the digests that identify the image's content: the image ID from a docker-archive, and the
+// digest of the manifest or index from an OCI archive.
+func ArchiveImages(archivePath string) (tags, digests []string, err error) {
 	f, err := os.Open(archivePath)
 	if err != nil {
-		return nil, fmt.Errorf("read image archive: %w", err)
+		return nil, nil, fmt.Errorf("read image archive: %w", err)
 	}
 	defer f.Close()
-	tags, err := archiveTags(f)
+	tags, digests, err = archiveImages(f)
 	if err != nil {
-		return nil, fmt.Errorf("read image archive %s: %w", archivePath, err)
+		return nil, nil, fmt.Errorf("read image archive %s: %w", archivePath, err)
 	}
-	return tags, nil
+	return tags, digests, nil
 }
 
 // ArchiveImageID returns the ID ("sha256:…") of the only image in an uncompressed docker-archive.
 // It returns "" for any other file.
 func ArchiveImageID(archivePath string) string {
 	manifest, err := tarball.LoadManifest(func() (io.ReadCloser, error) { return os.Open(archivePath) })
-	if err != nil || len(manifest) != 1 {
+	if err != nil {
+		return ""
+	}
+	return imageID(manifest)
+}
+
+func imageID(manifest tarball.Manifest) string {
+	if len(manifest) != 1 {
 		return ""
 	}
 	// The configuration is stored as HEX.json, sha256:HEX or blobs/sha256/HEX.
@@ -58,17 +73,17 @@ func ArchiveImageID(archivePath string) string {
 	return "sha256:" + id
 }
 
-func archiveTags(f io.ReadSeeker) ([]string, error) {
+func archiveImages(f io.ReadSeeker) (tags, digests []string, err error) {
 	var archive io.Reader = f // unbuffered, so that the tar reader can seek past the layers
 	magic := make([]byte, 2)
 	if n, err := io.ReadFull(f, magic); err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, io.EOF) {
-		return nil, err
+		return nil, nil, err
 	} else if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return nil, err
+		return nil, nil, err
 	} else if n == 2 && bytes.Equal(magic, []byte{0x1f, 0x8b}) {
 		unzipped, err := gzip.NewReader(bufio.NewReader(f))
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		archive = unzipped
 	}
@@ -83,7 +98,7 @@ func archiveTags(f io.ReadSeeker) ([]string, error) {
 			break
 		}
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		switch path.Clean(header.Name) {
 		case "manifest.json":
@@ -94,11 +109,11 @@ func archiveTags(f io.ReadSeeker) ([]string, error) {
 			err = readEntry(r, header, &index)
 		}
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 	if !isDocker && !isLayout {
-		return nil, errors.New("it is neither a docker-archive nor an OCI archive: no manifest.json, no index.json")
+		return nil, nil, errors.New("it is neither a docker-archive nor an OCI archive: no manifest.json, no index.json")
 	}
 	seen := map[string]bool{}
 	if isLayout {
@@ -114,12 +129,18 @@ func archiveTags(f io.ReadSeeker) ([]string, error) {
 			}
 		}
 	}
-	tags := make([]string, 0, len(seen))
+	tags = make([]string, 0, len(seen))
 	for tag := range seen {
 		tags = append(tags, tag)
 	}
 	sort.Strings(tags)
-	return tags, nil
+	if id := imageID(manifest); id != "" && len(index.Manifests) <= 1 {
+		digests = append(digests, id)
+	}
+	if len(index.Manifests) == 1 && isDigest(index.Manifests[0].Digest.Hex) {
+		digests = append(digests, index.Manifests[0].Digest.String())
+	}
+	return tags, digests, nil
 }
 
 func readEntry(r io.Reader, header *tar.Header, value any) error {
