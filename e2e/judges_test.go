@@ -115,6 +115,7 @@ func unjudged() map[string]string {
 		"/etc/kinstall/hosts":                                     "a copy of what /etc/hosts has",
 		"/etc/systemd/networkd.conf.d/kinstall.conf":              "systemd-networkd reads it when it starts: TestStateStays",
 		"/etc/systemd/network/05-kinstall.network":                "systemd-networkd reads it when it starts: TestStateStays",
+		"/etc/systemd/logind.conf.d/zz-kinstall.conf":             "systemd-logind has no command that checks its configuration",
 		"/etc/NetworkManager/conf.d/kinstall.conf":                "the lab's machines have no NetworkManager",
 	}
 }

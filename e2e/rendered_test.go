@@ -47,7 +47,7 @@ func renderedHosts(t *testing.T, ca *office) []rendered {
 		for _, path := range plan.OperatorFiles(inv) {
 			files[path] = operatorContent(ca, path)
 		}
-		p, diags := plan.Compile(inv, plan.ProposeLock(inv, inventory.Lock{}, digests), nil, noCAs{}, files)
+		p, diags := plan.Compile(inv, plan.ProposeLock(inv, inventory.Lock{GracefulShutdown: true}, digests), nil, noCAs{}, files)
 		if diags.HasErrors() {
 			t.Fatalf("%s: %v", name, diags)
 		}

@@ -346,7 +346,7 @@ func parse(path string, content []byte) error {
 		return toml.NewDecoder(bytes.NewReader(content)).DisallowUnknownFields().Decode(&into)
 	case path == layout.NamesFile:
 		return lines(content, `^[0-9a-f.:]+ [^ ]+$`)
-	case strings.HasPrefix(path, "/etc/systemd/network"), strings.HasPrefix(path, "/etc/NetworkManager/"), strings.HasSuffix(path, ".timer"), strings.HasSuffix(path, ".socket"):
+	case strings.HasPrefix(path, "/etc/systemd/network"), strings.HasPrefix(path, "/etc/systemd/logind"), strings.HasPrefix(path, "/etc/NetworkManager/"), strings.HasSuffix(path, ".timer"), strings.HasSuffix(path, ".socket"):
 		return lines(content, `^(\[[A-Za-z]+\]|[A-Za-z-]+\+?=.+|)$`)
 	case strings.HasSuffix(path, ".conf"):
 		return parseKubeconfig(content)

@@ -171,7 +171,7 @@ func (a *app) recoverLock(r request, inv *inventory.Inventory, content []byte) (
 func mergeLocks(inv *inventory.Inventory, cluster, local inventory.Lock) inventory.Lock {
 	merged := inventory.Lock{
 		Subnets: mergeSubnets(inv, cluster.Subnets, local.Subnets), SubnetsV6: mergeSubnets(inv, cluster.SubnetsV6, local.SubnetsV6),
-		Artifacts: map[string]string{}, Steps: map[string][]string{},
+		Artifacts: map[string]string{}, Steps: map[string][]string{}, GracefulShutdown: cluster.GracefulShutdown,
 	}
 	maps.Copy(merged.Artifacts, cluster.Artifacts)
 	for _, r := range plan.Releases(inv) {

@@ -169,11 +169,22 @@ func prepare(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock
 			return nil, nil, fmt.Errorf("can't read a file that the inventory references: %w", err)
 		}
 	}
-	p, diags := plan.Compile(inv, plan.ProposeLock(inv, *lock, digests), present, pkiStore, files)
+	proposed := plan.ProposeLock(inv, *lock, digests)
+	if isNewCluster(inv, present, pkiStore) {
+		proposed.GracefulShutdown = true
+	}
+	p, diags := plan.Compile(inv, proposed, present, pkiStore, files)
 	if diags.HasErrors() {
 		return nil, diags, nil
 	}
 	return &prepared{plan: p, sources: sourcesOf(inv, pkiStore, files), charts: charts, connect: connectTo(inv, pkiStore, releases, false), keys: pkiStore}, diags, nil
+}
+
+// isNewCluster reports whether the inventory's Kubernetes cluster has never been applied. A missing
+// lock file alone is no proof, because an existing cluster's file may be lost. The first apply also
+// creates the service account signing key.
+func isNewCluster(inv *inventory.Inventory, lockFile []byte, keys interface{ Exists(string) bool }) bool {
+	return inv.Kubernetes() && len(lockFile) == 0 && !keys.Exists(plan.AuthorityServiceAccount)
 }
 
 // prepareReset prepares the reset of a whole cluster. It compiles and downloads nothing.

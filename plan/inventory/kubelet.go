@@ -22,8 +22,10 @@ type Kubelet struct {
 	Certificates string
 	// ServingCertificates is CertificatesPlanned (the default) or CertificatesRequested.
 	ServingCertificates string
-	Args                map[string]string
-	Settings            map[string]any // merged over the generated KubeletConfiguration (JSON-like values)
+	// GracefulShutdown is "on", "off", or "" to use Lock.GracefulShutdown.
+	GracefulShutdown string
+	Args             map[string]string
+	Settings         map[string]any // merged over the generated KubeletConfiguration (JSON-like values)
 }
 
 func kubeletBlock() *block {
@@ -43,6 +45,9 @@ func kubeletBlock() *block {
 			{name: "serving_certificates", clusterWide: true, kind: choice(CertificatesPlanned, CertificatesRequested), fallback: quoted(CertificatesPlanned),
 				doc:     "How kubelets get the serving certificates for logs, exec and metrics. `planned`: kinstall issues them when you run it. `requested`: kubelets submit certificate signing requests (CSRs) to the cluster. `apply` and `kinstall approve` approve the CSRs that match the inventory; run `kinstall approve` from a timer. See [Node certificates](../concepts/node-certificates.md).",
 				example: quoted(CertificatesRequested)},
+			{name: "graceful_shutdown", clusterWide: true, kind: choice("on", "off"), computed: "`on` if the lock file has `graceful_shutdown = true`, as in every new cluster",
+				doc:     "Whether kubelets stop their pods before the host shuts down. See [Graceful node shutdown](../guides/hosts.md#graceful-node-shutdown).",
+				example: quoted("on")},
 			{name: "args", kind: args(ownedKubelet),
 				doc:     "Additional flags by name, without leading dashes. If an option is also available in `settings`, set it there instead.",
 				example: `{ v = 2 }`},

@@ -31,6 +31,9 @@ type Lock struct {
 	// Steps maps the name of each custom step that has a `count` attribute to the sorted names of
 	// the hosts that were chosen for it.
 	Steps map[string][]string
+	// GracefulShutdown is the default of kubelet.graceful_shutdown. It is set when a cluster is
+	// created, so clusters from before the setting existed don't have it.
+	GracefulShutdown bool
 }
 
 // The method `pins` reports whether the lock file lists a download of the given GitHub project with
@@ -59,6 +62,7 @@ func LockPath(inventoryPath string) string {
 type lockContent struct {
 	Subnets, SubnetsV6, Artifacts map[string]string
 	Steps                         map[string][]string
+	GracefulShutdown              bool
 }
 
 func lockBlock() *block {
@@ -73,6 +77,7 @@ func lockBlock() *block {
 			{name: "subnets_v6", kind: textMap("map of networks", hostName, subnet)},
 			{name: "artifacts", kind: textMap("map of digests", artifactLocation, digest)},
 			{name: "steps", kind: mapOf("map of hosts", dnsLabel, false, func(_ env, s string) ([]string, *problem) { return strings.Fields(s), nil })},
+			{name: "graceful_shutdown", kind: boolean()},
 		},
 	}
 }
@@ -103,6 +108,8 @@ func (d *decoder) lock(path string) *Lock {
 		SubnetsV6: d.lockedSubnets(&content.SubnetsV6),
 		Artifacts: content.Artifacts,
 		Steps:     content.Steps,
+
+		GracefulShutdown: content.GracefulShutdown,
 	}
 }
 
@@ -182,6 +189,9 @@ func FormatLock(l Lock) []byte {
 			hosts[step] = strings.Join(names, " ")
 		}
 		entries("steps", hosts)
+	}
+	if l.GracefulShutdown {
+		b.WriteString("\ngraceful_shutdown = true\n")
 	}
 	return b.Bytes()
 }

@@ -206,7 +206,7 @@ func mutableSettings() []ChangeRule {
 		rules("scheduler", "args"),
 		rules("scheduler.file", "path source sensitive"),
 		rules("scheduler.mount", "path host_path type writable create"),
-		rules("kubelet", "certificates serving_certificates args settings"),
+		rules("kubelet", "certificates serving_certificates graceful_shutdown args settings"),
 		rules("kube_proxy", "settings"),
 		noted("metrics", "expose", "etcd, the controller managers, the schedulers and kube-proxy restart in a rolling update"),
 		rules("dns", "version upstreams nodes replicas spread"),

@@ -56,7 +56,11 @@ func (c *Compiler) kubelet(h inventory.Host) {
 	if rotated {
 		after = append(after, c.firstCertificate(h, after))
 	}
-	c.addService(h.Name, resource.Unit{Name: layout.KubeletUnit, Inputs: inputs}, c.nodeRollout(h, model.GroupControlPlaneKubelets, model.GroupWorkerKubelets, unitRuns(h.Name, layout.KubeletUnit)), after...)
+	unit := resource.Unit{Name: layout.KubeletUnit, Inputs: inputs}
+	if delay := c.shutdownDelay(h); delay != nil {
+		after, unit.BeforeStart = append(after, delay), reloadLogind
+	}
+	c.addService(h.Name, unit, c.nodeRollout(h, model.GroupControlPlaneKubelets, model.GroupWorkerKubelets, unitRuns(h.Name, layout.KubeletUnit)), after...)
 
 	node := resource.Node{Name: h.Name, Labels: h.Labels, PodCIDRs: []string{c.Subnets[h.Name].String()}, Schedule: schedules[h.State]}
 	if subnet, ok := c.subnetsV6[h.Name]; ok {
@@ -92,7 +96,7 @@ func (c *Compiler) kubeletSettings(h inventory.Host) []byte {
 		"StaticPodPath": staticPods,
 		"Taints":        h.Taints,
 	})
-	return c.merged(config, h.Kubelet.Settings, c.hardenedKubelet)
+	return c.merged(config, c.withShutdownPeriods(h.Kubelet), c.hardenedKubelet)
 }
 
 // kubeletStart returns the template data for the kubelet's unit file.
