@@ -26,6 +26,12 @@ const (
 	vmShutdownTimeout = 3 * time.Minute
 )
 
+// quickEmulation holds kernel parameters that make emulation faster. With random addresses, QEMU
+// translates a program's code again for every process. With any clock but the TSC, reading the time
+// is a system call.
+const quickEmulation = "norandmaps clocksource=tsc tsc=reliable mitigations=off init_on_alloc=0 " +
+	"randomize_kstack_offset=off nowatchdog cryptomgr.notests systemd.condition_needs_update=0"
+
 // vmPackages lists the host commands that only virtual machines need.
 var vmPackages = []hostPackage{
 	{"mke2fs", "e2fsprogs"},
@@ -84,11 +90,11 @@ func (v vm) createDisk(ctx context.Context, dir, root string) error {
 // command returns the QEMU command line for a machine.
 func (v vm) command(lab string, s machineState, dir string, kvm bool) []string {
 	// Later processor models are slower to emulate, because programs then use vector instructions.
-	processor := []string{"-accel", "tcg,thread=multi,tb-size=1024", "-cpu", "Nehalem"}
+	processor := []string{"-accel", "tcg,thread=multi,tb-size=1024", "-cpu", "qemu64"}
 	if kvm {
 		processor = []string{"-accel", "kvm", "-cpu", "host"}
 	}
-	kernel := "root=/dev/vda1 ro console=ttyS0 net.ifnames=0 mitigations=off quiet"
+	kernel := "root=/dev/vda1 ro console=ttyS0 net.ifnames=0 quiet systemd.ssh_auto=no " + quickEmulation
 	if v.selinux {
 		kernel += " security=selinux"
 	}
