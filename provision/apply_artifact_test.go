@@ -273,16 +273,20 @@ func TestImages(t *testing.T) {
 	needRoot(t)
 	const location = "example.org/pause.tar"
 	for _, c := range []struct {
-		name, tag string
-		want      []string
+		name, tag, flags string
+		want             []string
 	}{
-		{"named as wanted", "registry.k8s.io/pause:3.10", []string{
-			"-n k8s.io images import --local UPLOAD",
+		{"named as wanted", "registry.k8s.io/pause:3.10", "--sync-fs", []string{
+			"images import --help",
+			"-n k8s.io images import --local --sync-fs UPLOAD",
 			"-n k8s.io images label registry.k8s.io/pause:3.10 io.cri-containerd.pinned=pinned",
 			"-n k8s.io images ls",
 		}},
-		{"named for its architecture", "registry.k8s.io/pause-amd64:3.10", []string{
+		{"named for its architecture, with containerd 2.0", "registry.k8s.io/pause-amd64:3.10", "", []string{
+			"images import --help",
 			"-n k8s.io images import --local UPLOAD",
+			"plugins ls -d id==overlayfs",
+			"sync -f -- /snapshots",
 			"-n k8s.io images tag --force registry.k8s.io/pause-amd64:3.10 registry.k8s.io/pause:3.10",
 			"-n k8s.io images label registry.k8s.io/pause:3.10 io.cri-containerd.pinned=pinned",
 			"-n k8s.io images ls",
@@ -294,10 +298,13 @@ func TestImages(t *testing.T) {
 			h := f.hosts["shaolin"]
 			h.program(t, "ctr", `printf '%s\n' "$*" >>"$HOST/ctr"
 case $4 in
+'') echo `+c.flags+` ;;
+id==overlayfs) echo ' root /snapshots' ;;
 ls) printf '%s\n' 'REF TYPE DIGEST SIZE PLATFORMS LABELS' 'registry.k8s.io/pause:3.1 x sha256:00 1 KiB' 'registry.k8s.io/pause:3.10 application/vnd.oci.image.manifest.v1+json sha256:`+contentDigest+` 312.5 KiB linux/amd64 io.cri-containerd.pinned=pinned' ;;
 *) echo noise ;;
 esac
 `)
+			h.program(t, "sync", `if [ "$1" = -f ]; then echo "sync $*" >>"$HOST/ctr"; fi`)
 			var b bytes.Buffer
 			w := tar.NewWriter(&b)
 			manifest := `[{"Config":"config.json","RepoTags":["` + c.tag + `"],"Layers":[]}]`

@@ -52,14 +52,14 @@ func importScript(i resource.Image, remote string, names []string) string {
 	// image must then be tagged with the desired name.
 	renamed := !slices.Contains(names, i.Reference)
 	if i.Docker {
-		b.WriteString("docker load --quiet --input \"$upload\" >/dev/null\n")
+		b.WriteString(dockerLoad)
 		if renamed {
 			b.WriteString("docker tag " + shell.Join(names[0], i.Reference) + " >/dev/null\n")
 		}
 		b.WriteString("docker image inspect --format '{{.Id}}' -- " + shell.Quote(i.Reference) + "\n")
 		return b.String()
 	}
-	b.WriteString(ctr + "import --local \"$upload\" >/dev/null\n")
+	b.WriteString(containerdImport)
 	if renamed {
 		b.WriteString(ctr + "tag --force " + shell.Join(names[0], i.Reference) + " >/dev/null\n")
 	}
@@ -67,6 +67,23 @@ func importScript(i resource.Image, remote string, names []string) string {
 	b.WriteString(ctr + "ls | awk -v name=" + shell.Quote(i.Reference) + " '$1 == name { print $3 }'\n")
 	return b.String()
 }
+
+// These scripts import the archive $upload and flush its layers to disk. Both runtimes record a
+// layer as unpacked while its files are still in the page cache. After a power cut, the image would
+// look complete but have empty files. containerd 2.1 and later can flush before it records a layer.
+const (
+	dockerLoad = `docker load --quiet --input "$upload" >/dev/null
+sync -f -- "$(docker info --format '{{.DockerRootDir}}')"
+`
+	containerdImport = `if ctr images import --help | grep -q -e --sync-fs; then
+	` + ctr + `import --local --sync-fs "$upload" >/dev/null
+else
+	` + ctr + `import --local "$upload" >/dev/null
+	sync -f -- "$(` + snapshotRoot + `)"
+fi
+`
+	snapshotRoot = `ctr plugins ls -d id==overlayfs | sed -n 's/^[[:space:]]*root[[:space:]]*//p'`
+)
 
 // ctr is the prefix of the commands that manage the kubelet's images in containerd.
 const ctr = "ctr -n k8s.io images "

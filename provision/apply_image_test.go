@@ -71,6 +71,7 @@ func TestImageContentDecidesTheUpload(t *testing.T) {
 			releases := &localReleases{files: map[string]string{}}
 			f := newFleet(t, fleet.Options{}, "shaolin")
 			h := f.hosts["shaolin"]
+			h.program(t, "sync", "")
 			h.program(t, "docker", fmt.Sprintf(`case "$1 $6" in
 'image %[1]s' | 'image %[2]s') echo '%[1]s' ;;
 image*) echo 'No such image' >&2; exit 1 ;;

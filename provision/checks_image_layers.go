@@ -15,7 +15,7 @@ import (
 // content store. This also repairs images that kinstall did not import. The script keeps intact
 // snapshots and stops no container.
 const removeBrokenSnapshots = `snapshots() { ctr -n k8s.io snapshots --snapshotter overlayfs "$@"; }
-root=$(ctr plugins ls -d id==overlayfs | sed -n 's/^[[:space:]]*root[[:space:]]*//p')
+root=$(` + snapshotRoot + `)
 if [ -z "$root" ]; then echo "containerd does not report the directory of its snapshots" >&2; exit 1; fi
 [ -d "$root/snapshots" ] || install -d -m 700 "$root/snapshots"
 listed=$(snapshots ls)

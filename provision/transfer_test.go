@@ -150,6 +150,7 @@ func TestImageOnTheHostIsNotUploaded(t *testing.T) {
 			releases := &localReleases{files: map[string]string{}}
 			f := newFleet(t, fleet.Options{}, "shaolin")
 			h := f.hosts["shaolin"]
+			h.program(t, "sync", "")
 			h.program(t, "docker", "echo sha256:"+tt.id)
 			h.program(t, "ctr", fmt.Sprintf(`case $4 in
 check | ls) echo '%s type sha256:%s %s' ;;
