@@ -137,8 +137,13 @@ test-examples: export KINSTALL_TESTS = examples
 test-examples: build ## apply each example inventory twice, on fresh machines (50 minutes)
 	$(E2E) -run '^TestExamples$$' ./e2e
 
+.PHONY: test-vm
+test-vm: export KINSTALL_TESTS = vm
+test-vm: build ## test on virtual machines: cgroup v2, AppArmor, SELinux, kernel modules, power cuts, Docker, arm64 and Vagrant (2 hours without KVM)
+	$(E2E) -timeout 5h -run '^TestVM' ./e2e
+
 .PHONY: test-all
-test-all: test test-networks test-changes test-access test-operations test-addons test-earlier test-packages test-distributions test-states test-availability test-examples test-faults ## run all of the tests above, and test-faults (7 hours)
+test-all: test test-networks test-changes test-access test-operations test-addons test-earlier test-packages test-distributions test-states test-availability test-examples test-vm test-faults ## run all of the tests above, and test-faults (9 hours)
 
 .PHONY: test-faults
 test-faults: ## inject a kill, disconnect, power failure, full disk or lost lock between any two script commands, then apply again; updates docs/concepts/reliability.md (30 minutes)

@@ -68,7 +68,7 @@ func (w *world) webAnswers(t *testing.T, nodes ...string) {
 	w.create(t, vmWorkload)
 	for _, from := range nodes {
 		eventually(t, vmWait, "answers from all nodes on "+from, func() string {
-			r := w.inWeb(t, from, "for i in 1 2 3 4 5 6; do wget -q -T 10 -O - http://web.default.svc.cluster.local. || exit; done")
+			r := w.inWeb(t, from, "for i in 1 2 3 4 5 6; do fetch http://web.default.svc.cluster.local. || exit; done")
 			for _, to := range nodes {
 				if r.code != 0 || !strings.Contains(r.stdout, to) {
 					return r.String()

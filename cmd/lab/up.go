@@ -29,11 +29,17 @@ disk. Two releases are Debian systems that imitate another distribution:
    rhel9-like    Rocky Linux 9: dnf, rpm, firewalld and RHEL's paths
    ubuntu-like   Ubuntu 26.04: ufw, and the Rust versions of coreutils and sudo
 
+These releases are virtual machines, which run Debian 13 with its own kernel:
+
+   trixie-vm           amd64, with AppArmor
+   trixie-vm-selinux   amd64, with SELinux enforcing
+   trixie-vm-arm64     arm64
+
 The first run builds the release's root file system from Debian packages, which
 takes one to two minutes. The result is kept in your cache directory.`,
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "debian-mirror", EnvVars: []string{"KINSTALL_DEBIAN_MIRROR"}, Usage: "`URL` of the Debian mirror for the root file system (default: debootstrap's mirror)"},
-			&cli.StringSliceFlag{Name: "release", Usage: "`RELEASE` for all machines, or HOST=RELEASE for one machine: bookworm, trixie, rhel9-like or ubuntu-like"},
+			&cli.StringSliceFlag{Name: "release", Usage: "`RELEASE` for all machines, or HOST=RELEASE for one machine: bookworm, trixie, or a release listed above"},
 		},
 		Action: func(c *cli.Context) error {
 			if c.NArg() != 1 {
