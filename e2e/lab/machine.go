@@ -75,11 +75,11 @@ func (l *Lab) create(ctx context.Context, m Machine, root string, subnets []subn
 		return err
 	}
 	if m.vm() != nil {
-		network, err := networkFiles(m, subnets)
+		more, err := vmFiles(m, subnets)
 		if err != nil {
 			return err
 		}
-		files = append(files, network...)
+		files = append(files, more...)
 	}
 	for _, f := range files {
 		if err := f.write(filepath.Join(partial, "upper"), root); err != nil {

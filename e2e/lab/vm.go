@@ -62,8 +62,8 @@ func HardwareVirtualization() bool {
 	return err == nil && regexp.MustCompile(`\b(vmx|svm)\b`).Match(cpu) && unix.Access("/dev/kvm", unix.R_OK|unix.W_OK) == nil
 }
 
-// networkFiles returns the network configuration of a virtual machine.
-func networkFiles(m Machine, subnets []subnet) ([]diskFile, error) {
+// vmFiles returns the files that a virtual machine needs in addition to its identity.
+func vmFiles(m Machine, subnets []subnet) ([]diskFile, error) {
 	eth0 := "[Match]\nName=eth0\n\n[Network]\nIPv6AcceptRA=no\n"
 	var resolver netip.Addr
 	for _, address := range m.addresses() {
@@ -76,7 +76,12 @@ func networkFiles(m Machine, subnets []subnet) ([]diskFile, error) {
 			resolver = gateway
 		}
 	}
-	return []diskFile{{path: "etc/systemd/network/eth0.network", content: []byte(eth0), mode: 0o644}, resolverFile(resolver)}, nil
+	return []diskFile{
+		{path: "etc/systemd/network/eth0.network", content: []byte(eth0), mode: 0o644},
+		resolverFile(resolver),
+		// Otherwise most SSH logins start the user's systemd, which takes seconds under emulation.
+		{path: "etc/systemd/logind.conf", content: []byte("[Login]\nUserStopDelaySec=infinity\n"), mode: 0o644},
+	}, nil
 }
 
 // createDisk builds the disk image of the machine in dir, from the shared root file system and the
