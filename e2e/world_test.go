@@ -235,7 +235,7 @@ func newMixedWorld(t *testing.T, name string, releases map[string]string, parts 
 func (w *world) keep() string {
 	dir, err := os.MkdirTemp("", "kinstall-kept-*")
 	if err == nil {
-		err = os.CopyFS(dir, os.DirFS(w.dir))
+		err = exec.Command("cp", "-a", w.dir+"/.", dir).Run() // kinstall refuses a pki/ without its modes
 	}
 	if err != nil {
 		return err.Error()
