@@ -32,7 +32,7 @@ func (w *world) keepConntrackLimits(t *testing.T, container string) {
 	t.Helper()
 	w.ssh(t, container, `mkdir -p /etc/systemd/system/kube-proxy.service.d && cat >/etc/systemd/system/kube-proxy.service.d/lab.conf <<'END'
 [Service]
-ExecStartPre=+/bin/sh -c '{ cat /var/lib/kube-proxy/config.yaml; echo "conntrack: {maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeout: 0s}"; } >/run/kube-proxy.yaml'
+ExecStartPre=/usr/bin/nsenter --target 1 --mount sh -c '{ cat /var/lib/kube-proxy/config.yaml; echo "conntrack: {maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeout: 0s}"; } >/run/kube-proxy.yaml'
 BindReadOnlyPaths=-/run/kube-proxy.yaml:/var/lib/kube-proxy/config.yaml
 END`)
 }
