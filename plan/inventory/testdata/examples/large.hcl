@@ -10,6 +10,7 @@ cluster "large" {
   cert_renew_before = "720h"
   ca_validity       = "87600h"
   hardening         = "cis"
+  timeout_factor    = 1
 }
 
 ssh {

@@ -9,6 +9,7 @@ cluster "production" {
   cert_renew_before = "720h"
   ca_validity       = "87600h"
   hardening         = "cis"
+  timeout_factor    = 1
 }
 
 ssh {

@@ -7,6 +7,7 @@ cluster "redis" {
   cert_renew_before = "720h"
   ca_validity       = "87600h"
   hardening         = "cis"
+  timeout_factor    = 1
 }
 
 ssh {

@@ -12,6 +12,7 @@ cluster "c" {
   cert_renew_before  = "720h"
   ca_validity        = "87600h"
   hardening          = "cis"
+  timeout_factor     = 1
 }
 
 ssh {

@@ -14,6 +14,7 @@ cluster "all" {
     AllBeta                   = "false"
     InPlacePodVerticalScaling = "true"
   }
+  timeout_factor = 1
 }
 
 ssh {

@@ -12,6 +12,7 @@ cluster "c" {
   feature_gates = {
     AllAlpha = "true"
   }
+  timeout_factor = 1
 }
 
 ssh {
