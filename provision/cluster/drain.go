@@ -175,6 +175,10 @@ func (e *BarePodsError) Hint() string {
 // other failure is a *DrainError.
 func (c *Client) Drain(ctx context.Context, node string, report func(string)) error {
 	d := drain{client: c, node: node, report: report}
+	return d.run(ctx)
+}
+
+func (d *drain) run(ctx context.Context) error {
 	for {
 		done, err := d.evictPods(ctx)
 		switch {
@@ -203,6 +207,9 @@ type drain struct {
 	first   map[types.UID]bool // pods that were on the node at the first poll; nil until then
 	waiting []string           // remaining pods at the last complete poll
 	budget  bool               // a disruption budget blocked an eviction in that poll
+	// These two fields are set only by DrainSparingReplicas.
+	spareUntil time.Time
+	replicated map[types.UID]bool // the controllers that have several pods
 }
 
 func (d *drain) failed(err error) error {
@@ -237,12 +244,20 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 	if len(pods) == 0 {
 		return true, nil
 	}
+	spared, err := d.lastReplicas(ctx, pods)
+	if err != nil {
+		return false, err
+	}
 	reasons, budgets := make([]string, len(pods)), make([]bool, len(pods))
 	var group panics.Group
 	group.SetLimit(parallelEvictions)
 	for i, pod := range pods {
 		if pod.DeletionTimestamp != nil {
 			reasons[i] = terminatingReason
+			continue
+		}
+		if spared[pod.UID] {
+			reasons[i] = lastReplicaReason
 			continue
 		}
 		group.Go(func() (err error) {

@@ -114,6 +114,16 @@ func (c *Client) ReplaceCrashed(ctx context.Context, workload string) error {
 	return nil
 }
 
+// DeletePodsOn deletes a workload's pods on one node.
+func (c *Client) DeletePodsOn(ctx context.Context, workload, node string) error {
+	namespace, app, _ := strings.Cut(workload, "/")
+	return c.retry(ctx, "replace the pod of "+workload, apierrors.IsForbidden, func(ctx context.Context) error {
+		return c.pods.Pods(namespace).DeleteCollection(ctx, metav1.DeleteOptions{}, metav1.ListOptions{
+			LabelSelector: labels.Set{"k8s-app": app}.String(), FieldSelector: fields.OneTermEqualSelector("spec.nodeName", node).String(),
+		})
+	})
+}
+
 func justStarted(pod *corev1.Pod) bool {
 	return slices.ContainsFunc(pod.Status.ContainerStatuses, func(s corev1.ContainerStatus) bool {
 		return s.State.Running != nil && time.Since(s.State.Running.StartedAt.Time) < settling
