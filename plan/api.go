@@ -107,6 +107,12 @@ const KubeletUnit = layout.KubeletUnit
 // DNSPods selects the pods of the cluster DNS in a fact.KindPods query.
 const DNSPods = component.DNSPods
 
+// CheckPods selects the pods that test the pod network in a fact.KindPods query.
+const CheckPods = component.CheckPods
+
+// RepairUnit is the name of the systemd unit that restores routes and names on a host.
+const RepairUnit = layout.RepairService
+
 // KeepalivedUnit is the name of keepalived's systemd unit.
 const KeepalivedUnit = layout.KeepalivedUnit
 

@@ -39,6 +39,9 @@ type DestructiveChange struct {
 
 // Destructive returns the delta's destructive changes, the most severe first.
 func (d *Delta) Destructive() []DestructiveChange {
+	if d.Plan.Reboots() { // the other comparisons would report pending changes of the inventory
+		return slices.Concat(d.evictedEmptyDirs(), d.disruptiveSettings())
+	}
 	all := slices.Concat(
 		d.resetHosts(),
 		d.replacedEtcdData(),

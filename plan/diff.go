@@ -48,6 +48,7 @@ type Delta struct {
 	objects     map[StepID]fact.Object   // see ObservedObject
 	regenerated []StepID                 // Secrets for which a chart upgrade generates new values
 	edges       map[StepID][]order.Edges // the edges that ordering rules added, keyed by the step that waits
+	rebootOrder []Phase                  // the batches of a rolling reboot
 	keyRecord   keyset.Record            // the fingerprints of the cluster's keys, as the control-plane nodes have recorded them
 }
 
@@ -93,6 +94,9 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	delta.postpone()
 	delta.backupFirst()
 	delta.refuseWrongMachines()
+	if p.Reboots() {
+		return delta.reboots()
+	}
 	return delta
 }
 

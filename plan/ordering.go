@@ -38,8 +38,11 @@ func (d *Delta) reorder(run func(*order.Graph)) {
 }
 
 // Phases returns the phases that have changes, each with its hosts. A file that is written in a
-// rolling update belongs to the phase of its service.
+// rolling update belongs to the phase of its service. The phases of a rolling reboot are its batches.
 func (d *Delta) Phases() []Phase {
+	if d.Plan.Reboots() {
+		return d.rebootOrder
+	}
 	g := d.ordering()
 	parts := map[StepID]bool{}
 	for _, turn := range d.Turns {

@@ -36,6 +36,9 @@ type Plan struct {
 	restores  *resource.Snapshot // the backup to restore, or nil
 	rotates   string             // the CA to rotate, or ""
 	reset     *reset             // the options for resetting removed hosts; nil if they are not reset and keep their data
+	reboot    *RebootOptions     // the options of a rolling reboot, or nil
+	// checksReboots is true if the hosts are asked whether they need a reboot.
+	checksReboots bool
 	// The keyring field holds the encryption keys that are in use at the end of the apply. The keys
 	// field holds the key files in the pki directory, by name.
 	keyring resource.Keyring
@@ -91,7 +94,7 @@ func (p *Plan) Limit(hosts []string) *Plan {
 // clone returns a shallow copy of the plan. The caller may modify the copy only before the copy's
 // index is built, which happens on first use.
 func (p *Plan) clone() *Plan {
-	return &Plan{Inventory: p.Inventory, Steps: p.Steps, Addresses: p.Addresses, fingerprints: p.fingerprints, limited: p.limited, skips: p.skips, forgotten: p.forgotten, restores: p.restores, rotates: p.rotates, reset: p.reset, keyring: p.keyring, keys: p.keys, pki: p.pki}
+	return &Plan{Inventory: p.Inventory, Steps: p.Steps, Addresses: p.Addresses, fingerprints: p.fingerprints, limited: p.limited, skips: p.skips, forgotten: p.forgotten, restores: p.restores, rotates: p.rotates, reset: p.reset, reboot: p.reboot, checksReboots: p.checksReboots, keyring: p.keyring, keys: p.keys, pki: p.pki}
 }
 
 func filterIDs(ids []StepID, kept map[StepID]bool) []StepID {

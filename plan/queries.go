@@ -18,7 +18,7 @@ func (p *Plan) Queries(host string) []fact.Query {
 	if h, ok := p.index().Host(host); ok && !p.Dismantles() {
 		queries = append(queries, hostQueries(p, h)...)
 	}
-	asked := fact.Merge(queries...)
+	asked := fact.Merge(append(queries, p.rebootQueries(host))...)
 	if host == Cluster && len(asked) > 0 { // add these queries only if some step queries the cluster anyway
 		asked = fact.Merge(asked, networkPolicyQueries(p), serviceCIDRQueries(p), healthQueries(p.Inventory))
 	}

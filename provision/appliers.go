@@ -51,6 +51,7 @@ var appliers = byKind(
 	apply(applyEtcdRestore),
 	apply(applyContainers),
 	applyOnHost(hostapply.Reset),
+	apply(applyReboot),
 	apply(applyEncryptionConfig),
 	apply(applyEncryptionStage),
 	applyOnHost(hostapply.PKICopy),

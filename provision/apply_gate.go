@@ -46,7 +46,9 @@ func (e clusterChecks) gate(ctx context.Context, g resource.Gate, report func(st
 	case resource.CheckLearnt:
 		return e.waitRoutesLearned(ctx, report)
 	case resource.CheckUsable:
-		return e.waitUsable(ctx, report)
+		return e.waitUsable(ctx, g, report)
+	case resource.CheckNewPod:
+		return e.waitNewPod(ctx, g, report)
 	}
 	err := e.await(ctx, newWatch(e, g.Watches), report, func(ctx context.Context) error { return e.tryGate(ctx, g) })
 	if err == nil && g.Kind == resource.CheckEtcd {
@@ -57,6 +59,9 @@ func (e clusterChecks) gate(ctx context.Context, g resource.Gate, report func(st
 
 // tryGate checks once whether the condition that g waits for is met.
 func (e clusterChecks) tryGate(ctx context.Context, g resource.Gate) error {
+	if g.Kind == resource.CheckOtherNodes {
+		return e.tryOtherNodes(ctx, g)
+	}
 	if len(g.Without) == 0 {
 		return e.try(ctx, g.Check, anyProcesses, nil)
 	}

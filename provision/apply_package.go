@@ -82,6 +82,12 @@ func (i installation) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	return i.runScript(ctx, script)
+}
+
+// runScript runs a script of package packages, and repeats it if the package manager was locked.
+func (i installation) runScript(ctx context.Context, script string) error {
+	t := i[0].task
 	for {
 		err := t.machine.Script(ctx, t.label(), script)
 		var exit *ssh.ExitError

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"time"
 
 	"github.com/kinstall/kinstall/plan"
@@ -83,6 +84,9 @@ func (e clusterChecks) waitAfterChange(ctx context.Context, r plan.Rollout, befo
 		}
 		if first {
 			first, crashes = false, newCrashLimit(statuses)
+		}
+		if before.booted {
+			crashes = func(resource.Process) int { return math.MaxInt }
 		}
 		if err := crashLoop(waiting.counts(statuses, time.Now()), before, crashes); err != nil {
 			return err

@@ -80,8 +80,9 @@ func (e clusterChecks) awaitAPIEndpoints(ctx context.Context, report func(string
 }
 
 // waitUsable waits until every node can run pods and the pods can use the cluster's network. It
-// fails early if a problem with a known cause persists for unusableTimeout.
-func (e clusterChecks) waitUsable(ctx context.Context, report func(string)) error {
+// fails early if a problem with a known cause persists for unusableTimeout. If g.Host is set, it
+// checks only that node.
+func (e clusterChecks) waitUsable(ctx context.Context, g resource.Gate, report func(string)) error {
 	if e.Snapshots != nil {
 		e.awaitAPIEndpoints(ctx, report)
 	}
@@ -91,7 +92,7 @@ func (e clusterChecks) waitUsable(ctx context.Context, report func(string)) erro
 	var last error
 	hint, since := "", time.Now()
 	for {
-		err := e.tryUsable(ctx, views)
+		err := e.tryUsable(ctx, g, views)
 		if err == nil {
 			return nil
 		}
@@ -129,7 +130,7 @@ func (e clusterChecks) tryNewDNSPods(ctx context.Context, client *cluster.Client
 // tryUsable makes one attempt of the check that waitUsable repeats. It first queries the Kubernetes
 // API for the status of the nodes and system pods. If the API shows no problem, it then probes the
 // pod network from the hosts.
-func (e clusterChecks) tryUsable(ctx context.Context, views map[string]plan.Observation) error {
+func (e clusterChecks) tryUsable(ctx context.Context, g resource.Gate, views map[string]plan.Observation) error {
 	p := e.delta.Plan
 	client, err := e.kubernetes(ctx)
 	if err != nil {
@@ -143,8 +144,15 @@ func (e clusterChecks) tryUsable(ctx context.Context, views map[string]plan.Obse
 	}
 	queries := append(plan.UsableQueries(p.Inventory), plan.DNSServiceQueries(p.Inventory)...)
 	observed := plan.Observed{Hosts: map[string]plan.Observation{}}
+	names, unusable := p.Hosts(), p.Unusable
+	if g.Host != "" {
+		names, queries = []string{g.Host}, append(queries, g.Asks...)
+		unusable = func(o plan.Observed) []plan.Unusable { // the DNS pods may be waiting for this node to be uncordoned
+			return slices.DeleteFunc(p.Unusable(o), func(u plan.Unusable) bool { return u.Step.Kind() != resource.KindNode })
+		}
+	}
 	var hosts []inventory.Host
-	for _, name := range p.Hosts() {
+	for _, name := range names {
 		if h, ok := p.Inventory.Host(name); ok && h.IsNode() && e.delta.Unreachable[name] == nil {
 			hosts = append(hosts, h)
 			queries = append(queries, fact.Query{Kind: fact.KindNode, Name: name})
@@ -154,7 +162,7 @@ func (e clusterChecks) tryUsable(ctx context.Context, views map[string]plan.Obse
 	if observed.Cluster, err = client.Observe(ctx, queries); err != nil {
 		return err
 	}
-	if all := p.Unusable(observed); len(all) > 0 {
+	if all := unusable(observed); len(all) > 0 {
 		return &UnusableError{all}
 	}
 	var mu sync.Mutex
@@ -183,7 +191,7 @@ func (e clusterChecks) tryUsable(ctx context.Context, views map[string]plan.Obse
 	if err := group.Wait(); err != nil {
 		return err
 	}
-	all := p.Unusable(observed)
+	all := unusable(observed)
 	for _, h := range hosts {
 		step := plan.NewStepID(plan.Cluster, resource.Node{Name: h.Name}.ID())
 		if !slices.ContainsFunc(all, func(u plan.Unusable) bool { return u.Step == step }) {

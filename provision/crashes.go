@@ -177,6 +177,11 @@ func (e clusterChecks) changedProcesses() map[resource.Process]bool {
 		if p, ok := processOf(item); ok && item.Change.Changes() {
 			changed[p] = true
 		}
+		if _, reboots := item.Step.Resource.(resource.Reboot); reboots {
+			for _, c := range item.Step.Rollout.After {
+				changed[c.Process] = true
+			}
+		}
 	}
 	return changed
 }

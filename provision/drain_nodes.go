@@ -31,6 +31,10 @@ type clusterNodes struct{ *Executor }
 // drainTimeout is the default for the inventory's drain_timeout.
 const drainTimeout = 5 * time.Minute
 
+// replicaTimeout limits how long a drain before a reboot spares the last ready replica of a
+// workload. The other replicas may never become ready, for example because no node has capacity.
+const replicaTimeout = 2 * time.Minute
+
 func (e clusterNodes) cordon(ctx context.Context, node, why string) (own bool, err error) {
 	err = e.patch(ctx, func(ctx context.Context, client *cluster.Client) (err error) {
 		own, err = client.Cordon(ctx, node, why)
@@ -47,6 +51,9 @@ func (e clusterNodes) drain(ctx context.Context, node string, report func(string
 	client, err := e.api(ctx)
 	if err != nil {
 		return err
+	}
+	if e.delta.Plan.Reboots() {
+		return client.DrainSparingReplicas(ctx, node, min(e.Fleet.Scaled(replicaTimeout), e.Fleet.Inventory.Rollout.DrainTimeout/2), report)
 	}
 	return client.Drain(ctx, node, report)
 }

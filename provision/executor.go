@@ -112,6 +112,9 @@ func (e *Executor) Apply(ctx context.Context, delta *plan.Delta) (*Report, error
 	if err := e.checkLocal(ctx); err != nil && ctx.Err() == nil {
 		return nil, err
 	}
+	if err := e.beginReboots(ctx); err != nil {
+		return nil, err
+	}
 	e.reverts = newReverts(delta, e.Fleet.Options.ConfirmTimeout)
 	if e.checks == nil {
 		e.checks = clusterChecks{Executor: e}

@@ -30,6 +30,9 @@ type processes struct {
 	// The field restarted is true if only the container of a static pod is replaced, and not the
 	// pod.
 	restarted bool
+	// The field booted is true after a reboot. All processes then start at once, and some crash
+	// until their dependencies are up, so crashes don't end the health check early.
+	booted bool
 }
 
 // The method started returns the identity of the process that runs the step's systemd unit. The

@@ -211,8 +211,8 @@ func failedStep(item plan.Item, err error) error {
 
 // withStepTimeout applies the step timeout to ctx.
 func (t *task) withStepTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	if t.machine == nil {
-		return context.WithCancel(ctx) // local steps and API steps have their own timeouts
+	if t.machine == nil || t.item.Step.Resource.ID().Kind() == resource.KindReboot {
+		return context.WithCancel(ctx) // local steps, API steps and the parts of a reboot have their own timeouts
 	}
 	limit := t.executor.Fleet.Options.Deadlines.OfStep(t.item.Step.Resource.ID().Kind())
 	if kind := t.item.Step.Resource.ID().Kind(); kind == resource.KindArtifact || kind == resource.KindImage {

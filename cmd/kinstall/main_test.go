@@ -574,7 +574,7 @@ func TestHelp(t *testing.T) {
 	for name, args := range map[string][]string{
 		"overview": {"-h"}, "init": {"init", "-h"}, "validate": {"validate", "lab.hcl", "--help"}, "plan": {"plan", "-h"},
 		"apply": {"help", "apply"}, "backup": {"backup", "-h"}, "restore": {"restore", "-h"}, "recover": {"recover", "-h"}, "approve": {"approve", "-h"}, "kubeconfig": {"kubeconfig", "-help"}, "bundle": {"bundle", "-h"}, "version": {"version", "-h"}, "show": {"show", "-h"}, "graph": {"graph", "-h"},
-		"explain": {"explain", "-h"}, "reset": {"reset", "-h"}, "rotate": {"rotate", "-h"}, "status": {"status", "-h"}, "completion": {"completion", "-h"}, "man": {"man", "-h"},
+		"explain": {"explain", "-h"}, "reset": {"reset", "-h"}, "reboot": {"reboot", "-h"}, "rotate": {"rotate", "-h"}, "status": {"status", "-h"}, "completion": {"completion", "-h"}, "man": {"man", "-h"},
 	} {
 		if code := th.run(args...); code != exitOK {
 			t.Errorf("%v: exit code %d: %s", args, code, th.err.String())

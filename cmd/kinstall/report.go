@@ -29,11 +29,7 @@ const (
 func (a *app) printReport(c *cli.Context, file string, approved *approvedPlan, delta *plan.Delta, report *provision.Report) {
 	paint := painter(a.color(a.outTerminal, c.Bool("no-color")))
 	if report.Count(provision.Failed) == 0 && !report.Interrupted {
-		title := "Apply"
-		if c.Command.Name == "reset" {
-			title = "Reset"
-		}
-		fmt.Fprintln(a.out, paint("1", title+" complete: "+summarizeSteps(report)+"."))
+		fmt.Fprintln(a.out, paint("1", reportTitle(c.Command.Name)+" complete: "+summarizeSteps(report)+"."))
 		fmt.Fprint(a.out, skippedHostsText(delta))
 		if delta.Plan.Inventory.Kubernetes() && c.Command.Name == "apply" {
 			fmt.Fprintf(a.out, "To use the cluster: kinstall kubeconfig %s -out kubeconfig\n", file)
@@ -49,6 +45,17 @@ func (a *app) printReport(c *cli.Context, file string, approved *approvedPlan, d
 	}
 }
 
+// reportTitle returns the first word of a command's report.
+func reportTitle(command string) string {
+	switch command {
+	case "reset":
+		return "Reset"
+	case "reboot":
+		return "Reboot"
+	}
+	return "Apply"
+}
+
 // skippedHostsText returns a message that lists the skipped hosts, or "" if there are none.
 func skippedHostsText(d *plan.Delta) string {
 	hosts := d.Skipped()
@@ -58,6 +65,9 @@ func skippedHostsText(d *plan.Delta) string {
 	text := "Skipped: " + strings.Join(hosts, ", ")
 	if n := len(d.Later); n > 0 {
 		text += ", and " + english.Count(n, "dependent change")
+	}
+	if d.Plan.Reboots() {
+		return text + ". Reboot with -limit when " + itOrThey(len(hosts)) + " reachable.\n"
 	}
 	if d.Plan.Dismantles() {
 		return text + ". Reset again when " + itOrThey(len(hosts)) + " reachable.\n"
@@ -125,10 +135,7 @@ func printFailures(w io.Writer, paint func(style, text string) string, command, 
 			printFailure(w, paint, r, rolledBackWith(report, r), blocked[r.Item.Step.ID()])
 		}
 	}
-	title := "Apply"
-	if command == "reset" {
-		title = "Reset"
-	}
+	title := reportTitle(command)
 	if report.Interrupted {
 		title += " interrupted"
 	} else {

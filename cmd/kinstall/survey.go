@@ -38,7 +38,8 @@ type request struct {
 	rotate  string           // the name of the CA or key to rotate; "" for no rotation
 	advance bool             // if true, plan the next stage of the rotation
 	resetOptions
-	lock func() ([]byte, error) // if not nil, supplies the lock file's content instead of the file on disk
+	reboot *plan.RebootOptions    // nil unless the command is reboot
+	lock   func() ([]byte, error) // if not nil, supplies the lock file's content instead of the file on disk
 
 	availability bool // warn about single points of failure
 }
@@ -142,7 +143,7 @@ func (a *app) diagnoseFor(c *cli.Context, files map[string]*hcl.File, diags hcl.
 		return a.diagnose(c, files, diags)
 	}
 	var err error
-	if c.Command.Name == "apply" || c.Command.Name == "reset" { // these commands print one JSON object per line
+	if c.Command.Name == "apply" || c.Command.Name == "reset" || c.Command.Name == "reboot" { // these commands print one JSON object per line
 		err = a.event(diagnosticsEvent{Type: "diagnostics", Diagnostics: inventory.JSONDiagnostics(diags)})
 	} else {
 		err = inventory.WriteDiagnosticsJSON(a.out, diags)
@@ -221,6 +222,11 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 		return nil, err
 	}
 	p := prepared.plan.Limit(r.Limit).Forget(r.Forget)
+	if r.reboot != nil {
+		p = prepared.plan.Reboot(*r.reboot)
+	} else if c.Command.Name == "status" {
+		p = p.CheckReboots()
+	}
 	if r.Reset || len(leaving) > 0 {
 		p = p.Reset(leaving, r.how())
 	}

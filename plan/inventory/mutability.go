@@ -150,7 +150,7 @@ func disruptiveSettings() []ChangeRule {
 		rules("audit", "max_age max_backups", ImpactDataLoss, "if you lower a limit, the API servers delete the oldest audit logs", "copy the logs that you need first"),
 		rules("network", "kind", ImpactDisruption, "after a change to or from \"external\", running pods stay on the old network until they are recreated",
 			"change one node at a time: drain it, apply with -limit HOST, reboot it, and uncordon it. Changes between the other kinds keep pods connected"),
-		rules("kube_proxy", "mode", ImpactDisruption, "connections to Services can fail, and rules of the old mode can remain until the node reboots", "reboot the nodes one at a time after the apply"),
+		rules("kube_proxy", "mode", ImpactDisruption, "connections to Services can fail, and rules of the old mode can remain until the node reboots", "run `kinstall reboot` after the apply"),
 		rules("dns", "kind", ImpactDisruption, "without CoreDNS, pods can't resolve names", "install another cluster DNS first"),
 		rules("addon", "name manifests chart namespace", ImpactDataLoss, "apply deletes the objects that the add-on no longer has", "check the deletions in the plan"),
 		rules("host", "address", ImpactDisruption, "the host's components restart with new certificates, and its pods are unreachable until the other hosts know the address", "give the machine the new address first"),

@@ -11,7 +11,7 @@ type Rollout struct {
 	// Workers is how many workers are updated at a time. The first worker is always updated alone,
 	// and must pass its health check before the others start. The default is 10%.
 	Workers Batch
-	// Drain is whether a node is drained before a minor upgrade of its kubelet. Default: true.
+	// Drain is whether a node is drained before a reboot or a minor upgrade of its kubelet. Default: true.
 	Drain bool
 	// DrainTimeout limits the wait for a drained node's pods to terminate. Default: 5m.
 	DrainTimeout time.Duration
@@ -51,7 +51,7 @@ func rolloutBlock() *block {
 				doc:     "The number or percentage of workers to update at a time, after the first worker has passed its health check.",
 				example: `"5"`},
 			{name: "drain", kind: boolean(), fallback: `true`,
-				doc:     "Whether to drain a node before a minor upgrade of its kubelet. Set `false` if PodDisruptionBudgets forbid draining any node, as with some storage systems. Pods then stay on the node during the upgrade.",
+				doc:     "Whether to drain a node before `kinstall reboot` or a minor upgrade of its kubelet. Set `false` if PodDisruptionBudgets forbid draining any node, as with some storage systems. Pods then stay on the node.",
 				example: `false`},
 			{name: "drain_timeout", kind: duration(time.Second), fallback: `"5m"`,
 				doc:     "How long to wait for a node to drain. This includes waiting for PodDisruptionBudgets to allow evictions, and for the pods to terminate. After the timeout, kinstall cancels the drain and restores the node's previous state.",

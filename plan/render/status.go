@@ -96,7 +96,7 @@ func (t *text) hosts(doc status.Document) {
 	shown := doc.Hosts
 	if len(shown) > mostHosts {
 		shown = slices.DeleteFunc(slices.Clone(shown), func(h status.Host) bool {
-			return h.Error == "" && !h.New && h.Changes == 0 && (h.Node == nil || !h.Node.Cordoned) &&
+			return h.Error == "" && !h.New && h.Changes == 0 && h.RebootRequired == "" && (h.Node == nil || !h.Node.Cordoned) &&
 				!slices.ContainsFunc(doc.Findings, func(f status.Finding) bool { return slices.Contains(f.Hosts, h.Name) })
 		})
 		shown = shown[:min(len(shown), mostHosts)]
@@ -133,6 +133,9 @@ func (t *text) hosts(doc status.Document) {
 			if n.Cordoned {
 				node += ", cordoned"
 			}
+		}
+		if h.RebootRequired != "" {
+			node = strings.TrimPrefix(node+", reboot required", ", ")
 		}
 		row(h.Name, fmt.Sprintf("%+.2f s", h.ClockAhead), disk, fmt.Sprint(h.Changes), node)
 	}

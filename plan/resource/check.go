@@ -52,6 +52,11 @@ const (
 	// CheckUsable passes if pods start on every node and reach the API, each other and the cluster
 	// DNS, and no node is short of resources.
 	CheckUsable CheckKind = "usable"
+	// CheckNewPod is like CheckUsable, for a new pod on the node Host. Gate.Asks has the query for
+	// the node whose pod it must reach.
+	CheckNewPod CheckKind = "new-pod"
+	// CheckOtherNodes passes if the nodes in Gate.Asks are Ready, except those in Gate.Without.
+	CheckOtherNodes CheckKind = "other-nodes"
 	// CheckAddon passes if the pods of an add-on are ready.
 	CheckAddon CheckKind = "addon"
 )

@@ -41,6 +41,7 @@ const (
 	KindEtcdRestore   Kind = "etcd-restore"  // EtcdRestore
 	KindContainers    Kind = "containers"    // Containers
 	KindReset         Kind = "reset"         // Reset
+	KindReboot        Kind = "reboot"        // Reboot
 	// KindRotatedCertificate is the kind of RotatedCertificate.
 	KindRotatedCertificate Kind = "rotatedcert"
 	KindJoined             Kind = "joined"      // Joined
@@ -163,6 +164,7 @@ var descriptors = map[Kind]Descriptor{
 	KindEtcdRestore:        {},
 	KindContainers:         {},
 	KindReset:              {},
+	KindReboot:             {},
 	KindJoined:             {},
 	KindServingCertificate: {},
 	KindEncryptionConfig:   {Removable: true, RecordAtOnce: true},

@@ -16,7 +16,7 @@ import (
 )
 
 // FormatVersion is the version of the JSON document. The rules of render.FormatVersion apply.
-const FormatVersion = "1.2"
+const FormatVersion = "1.3"
 
 // Document is the status of a cluster. Text from hosts is included without escaping.
 type Document struct {
@@ -72,6 +72,8 @@ type Host struct {
 	Disk       *Disk   `json:"disk,omitempty"`
 	Changes    int     `json:"changes"` // number of planned changes on the host
 	Node       *Node   `json:"node,omitempty"`
+	// RebootRequired is the reason why the host needs a reboot. It is absent if no reboot is needed.
+	RebootRequired string `json:"reboot_required,omitempty"`
 }
 
 // Disk is the fullest of the file systems that kinstall writes to.
@@ -141,6 +143,7 @@ func New(d *plan.Delta, failed map[resource.Check]error) Document {
 		j.nodes()
 		j.otherPrograms()
 		j.ends()
+		j.reboots()
 		for _, p := range j.IdlePolicies() {
 			j.doc.Notes = append(j.doc.Notes, p.Summary)
 		}

@@ -81,6 +81,9 @@ type lockSet struct {
 	lost  map[string]*LockLostError
 	first *LockLostError
 	ends  []context.CancelCauseFunc // called when the first lock is lost
+
+	reboots      map[string]*expectedReboot // by host
+	rebootEvents int                        // counts the changes of that map
 }
 
 // Lock locks hosts, so that only one kinstall run at a time changes them. In addition to the given
@@ -123,7 +126,7 @@ func (f *Fleet) Lock(ctx context.Context, hosts []string, description string) (r
 	if err != nil {
 		return none, err
 	}
-	set := &lockSet{claim: claim, quorum: quorum, lost: map[string]*LockLostError{}}
+	set := &lockSet{claim: claim, quorum: quorum, lost: map[string]*LockLostError{}, reboots: map[string]*expectedReboot{}}
 	missing := map[string]error{}
 	for _, host := range quorum {
 		if err := failed[host]; err != nil {

@@ -111,7 +111,7 @@ func (f *Fleet) keepLock(ctx context.Context, set *lockSet, m *Machine, lock *ss
 			return
 		}
 		var err error
-		if lock, err = f.retake(ctx, set.claim, m); ctx.Err() != nil && lock == nil {
+		if lock, err = f.regain(ctx, set, m); ctx.Err() != nil && lock == nil {
 			return
 		}
 		if err != nil {

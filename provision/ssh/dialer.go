@@ -198,6 +198,21 @@ func (b *bastion) stale() bool {
 	}
 }
 
+// RetryBastions discards the cached failures to connect to bastions.
+func (d *Dialer) RetryBastions() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for key, b := range d.bastions {
+		select {
+		case <-b.ready:
+			if b.err != nil {
+				delete(d.bastions, key)
+			}
+		default:
+		}
+	}
+}
+
 func (d *Dialer) bastion(ctx context.Context, t Target) (*Client, error) {
 	key := t.key()
 	d.mu.Lock()

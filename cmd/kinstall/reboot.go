@@ -1,0 +1,104 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/render"
+	"github.com/kinstall/kinstall/provision/fleet"
+)
+
+func (a *app) rebootCommand() *cli.Command {
+	return &cli.Command{
+		Name: "reboot", ArgsUsage: "FILE",
+		Usage: "reboot hosts one at a time, and patch their operating system",
+		Description: `
+Show a plan, ask for confirmation, and reboot the hosts. Workers reboot first,
+in the batches of the rollout block. Control-plane nodes, etcd members and load
+balancers follow, one at a time. No change of the inventory is applied.
+
+Before a host reboots, the other hosts must be healthy. kinstall drains its
+node, and moves etcd's leadership and the VIP to other hosts. Afterwards, its
+services must be healthy and a new pod must start before the node is uncordoned.
+
+A host that does not come back stops the run. To resume, run the same command
+again, on any workstation. No host is rebooted twice. See docs/guides/reboot.md.`,
+		UsageText: `
+  kinstall reboot lab.hcl
+  kinstall reboot lab.hcl -dry-run            only show the plan
+  kinstall reboot lab.hcl -limit huashan      reboot only this host
+  kinstall reboot lab.hcl -if-required        reboot the hosts that need it
+  kinstall reboot lab.hcl -upgrade-packages   patch each host before its reboot`,
+		Flags: joined([]cli.Flag{
+			&cli.StringSliceFlag{Name: "limit", Usage: "`HOST,…` reboot only these hosts"},
+			&cli.BoolFlag{Name: "if-required", Usage: "reboot only the hosts that need it, such as those with a newer kernel installed"},
+			&cli.BoolFlag{Name: "upgrade-packages", Usage: "upgrade each drained host with apt or dnf first, except the packages that kinstall manages"},
+			&cli.DurationFlag{Name: "reboot-timeout", Usage: "`DURATION` how long to wait for a host to come back (default 15m0s)", Action: notNegative("reboot-timeout")},
+			&cli.BoolFlag{Name: "dry-run", Usage: "only show the plan"},
+		}, without(applyFlags(), "confirm-timeout"), connectionFlags(), secretFlags(), outputFlags(), inventoryFlags()),
+		Action: a.reboot,
+	}
+}
+
+func (a *app) reboot(c *cli.Context) error {
+	r, err := requestOf(c)
+	if err != nil {
+		return err
+	}
+	if err := a.checkRebootFlags(c, r); err != nil {
+		return err
+	}
+	r.reboot = &plan.RebootOptions{
+		Hosts: r.Limit, IfRequired: c.Bool("if-required"), UpgradePackages: c.Bool("upgrade-packages"),
+		Timeout: c.Duration("reboot-timeout"), Parallelism: cmp.Or(c.Int("parallelism"), fleet.DefaultParallelism), Now: a.now(),
+	}
+	description := "kinstall reboot"
+	if c.Bool("dry-run") {
+		description = "" // a.survey locks the hosts only if it gets a description
+	}
+	s, err := a.survey(c, r, description)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	blocked := blockingError("kinstall reboot "+r.file, s.delta)
+	if blocked == nil && len(s.delta.Items) == 0 && !c.Bool("json") {
+		return a.printNoReboots(s.delta)
+	}
+	if err := cmp.Or(a.showBeforeApply(c, nil, s), blocked); err != nil || c.Bool("dry-run") {
+		return err
+	}
+	if !c.Bool("yes") {
+		if err := a.confirm(c, s.delta, "\nReboot these hosts? Only 'yes' is accepted: ", "yes"); err != nil {
+			return err
+		}
+	}
+	report, err := a.executePlan(c, s)
+	return a.reportResult(c, r.file, nil, s.delta, report, err)
+}
+
+// printNoReboots prints the result of a rolling reboot that has no host to reboot.
+func (a *app) printNoReboots(d *plan.Delta) error {
+	for _, risk := range d.Risks {
+		fmt.Fprintln(a.err, render.Clean(fmt.Sprintf("Warning: %s %s", location(risk.Host), risk.Summary)))
+	}
+	return a.print("No host needs a reboot.\n" + skippedHostsText(d))
+}
+
+// checkRebootFlags rejects an unconfirmed command line before any host is contacted.
+func (a *app) checkRebootFlags(c *cli.Context, r request) error {
+	switch {
+	case c.Bool("yes") || c.Bool("dry-run"):
+		return nil
+	case c.Bool("json"):
+		return usageError("add -yes", "kinstall reboot: -json cannot prompt for confirmation")
+	}
+	if _, missing := os.Stat(r.file); missing == nil && !a.inTerminal {
+		return usageError("add -yes to reboot without confirmation, or -dry-run to review the plan first", "kinstall reboot: there is no terminal for the confirmation prompt")
+	}
+	return nil
+}

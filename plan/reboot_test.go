@@ -1,0 +1,205 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// rebootDelta plans a rolling reboot in a simulated cluster. Every host has the boot ID "now". The
+// map has each host's answer to fact.RebootQuery. The edit function may be nil.
+func rebootDelta(t *testing.T, w *world, d draft, o RebootOptions, answers map[string][]string, edit func(Observed)) *Delta {
+	t.Helper()
+	o.Now = time.Date(2026, 6, 1, 0, 0, 0, 0, time.UTC)
+	p := compileWith(t, loadDraft(t, d), modelCA()).Reboot(o)
+	observed := w.observe(p)
+	for name, found := range observed.Hosts {
+		if found.Err == nil {
+			found.Facts.Host.BootID = "now"
+			found.Facts.Put(fact.RebootQuery().Key(), answers[name])
+			observed.Hosts[name] = found
+		}
+	}
+	if edit != nil {
+		edit(observed)
+	}
+	return p.Diff(observed)
+}
+
+// rebootOrderOf returns the batches of a rolling reboot, with "~" after each host that may not reboot.
+func rebootOrderOf(d *Delta) string {
+	var batches []string
+	for _, phase := range d.Phases() {
+		var names []string
+		for _, host := range phase.Hosts {
+			if d.byStep()[NewStepID(host, resource.Reboot{}.ID())].Change.Action != resource.Restart {
+				host += "~"
+			}
+			names = append(names, host)
+		}
+		batches = append(batches, strings.Join(names, "+"))
+	}
+	return strings.Join(batches, " ")
+}
+
+func withLeader(host string) func(Observed) {
+	return func(o Observed) {
+		members, _ := o.Cluster.EtcdMembers()
+		members.Leader = members.Members[slices.IndexFunc(members.Members, func(m fact.EtcdMember) bool { return m.Name == host })].ID
+		o.Cluster.Put(fact.EtcdMembersKey, members)
+	}
+}
+
+func TestRebootOrder(t *testing.T) {
+	d := upgradable(36, 3)
+	d.workers = 4
+	w := living(t, loadDraft(t, d))
+	const old, open = " 2026-01-01T00:00:00Z", " 2026-05-01T00:00:00Z"
+	all := func(line string, others map[string][]string) map[string][]string {
+		answers := map[string][]string{}
+		for name := range w.hosts {
+			answers[name] = []string{line}
+		}
+		for name, lines := range others {
+			answers[name] = lines
+		}
+		return answers
+	}
+	const whole = "worker-0 worker-1+worker-2 worker-3 master-0 master-2 master-1"
+	for name, c := range map[string]struct {
+		options RebootOptions
+		answers map[string][]string
+		want    string
+	}{
+		"workers in batches, the leader last": {want: whole},
+		"after a complete run":                {answers: all("record done"+open, nil), want: whole},
+		"killed while it recorded its start":  {answers: all("record done"+old, map[string][]string{"worker-2": {"record pending" + open}}), want: whole},
+		"parallelism":                         {options: RebootOptions{Parallelism: 1}, want: "worker-0 worker-1 worker-2 worker-3 master-0 master-2 master-1"},
+		"limit":                               {options: RebootOptions{Hosts: []string{"master-2", "worker-3"}}, want: "worker-3 master-2"},
+		"none required":                       {options: RebootOptions{IfRequired: true}},
+		"one required":                        {options: RebootOptions{IfRequired: true}, answers: map[string][]string{"master-1": {"required why"}}, want: "master-1"},
+		"required after the upgrade": {options: RebootOptions{IfRequired: true, UpgradePackages: true, Hosts: []string{"worker-0", "worker-1"}},
+			answers: map[string][]string{"worker-1": {"required why"}}, want: "worker-0~ worker-1"},
+		"resumed after the reboot": {answers: all("record done"+open, map[string][]string{"master-0": {"record pending" + open}, "master-1": {"record begun" + open + " before"}}),
+			want: "master-1~ master-0"},
+		"resumed before the reboot": {options: RebootOptions{IfRequired: true}, answers: all("record done"+open, map[string][]string{"master-1": {"record begun" + open + " now"}}),
+			want: "master-1"},
+		"resumed batch": {answers: all("record done"+open, map[string][]string{"worker-1": {"record begun" + open + " now"}, "worker-2": {"record begun" + open + " before"}, "worker-3": {"record pending" + open}}),
+			want: "worker-1+worker-2~ worker-3"},
+		"limited to a finished host": {options: RebootOptions{Hosts: []string{"worker-0"}}, answers: all("record pending"+open, map[string][]string{"worker-0": {"record done" + open}}),
+			want: "worker-0"},
+	} {
+		delta := rebootDelta(t, w, d, c.options, c.answers, withLeader("master-1"))
+		if got := rebootOrderOf(delta); got != c.want || len(delta.Problems) > 0 {
+			t.Errorf("%s: the order is %q, want %q; problems: %v", name, got, c.want, delta.Problems)
+		}
+		var before []StepID
+		for _, phase := range delta.Phases() {
+			var ids []StepID
+			for _, host := range phase.Hosts {
+				id := NewStepID(host, resource.Reboot{}.ID())
+				if diff := cmp.Diff(before, delta.byStep()[id].Step.After); diff != "" {
+					t.Errorf("%s: %s waits for (-want +got):\n%s", name, host, diff)
+				}
+				ids = append(ids, id)
+			}
+			before = ids
+		}
+	}
+}
+
+// A reboot runs the health checks of every service on the host, and changes nothing else.
+func TestRebootSteps(t *testing.T) {
+	d := upgradable(36, 3)
+	d.balancers, d.vip = 2, true
+	delta := rebootDelta(t, living(t, loadDraft(t, d)), d, RebootOptions{UpgradePackages: true}, nil, nil)
+	if history := delta.HistoryAtStart(Run{}); len(history.Hosts) > 0 || len(delta.Destructive()) > 0 {
+		t.Errorf("history on %v, destructive changes %v", history.Hosts, delta.Destructive())
+	}
+	inv := delta.Plan.Inventory
+	for _, item := range delta.Items {
+		h, _ := inv.Host(item.Step.Host)
+		r, rollout := item.Step.Resource.(resource.Reboot), item.Step.Rollout
+		waits := func(kind resource.CheckKind) bool {
+			return slices.ContainsFunc(rollout.Before, func(g resource.Gate) bool { return g.Kind == kind })
+		}
+		checks := func(kind resource.CheckKind) bool {
+			return slices.ContainsFunc(rollout.After, func(c resource.Check) bool { return c.Kind == kind })
+		}
+		master, balancer := h.Has("master"), inv.Balances(h.Name)
+		for what, holds := range map[string]bool{
+			"the others":     waits(resource.CheckEtcdWithout) && waits(resource.CheckAPIServer) && waits(resource.CheckOtherNodes),
+			"the drain":      (rollout.Evacuate == h.Name) == h.IsNode(),
+			"the new pod":    (r.Pods != nil) == h.IsNode() && checks(resource.CheckNode) == h.IsNode(),
+			"etcd":           r.Member == h.Has("etcd") && checks(resource.CheckEtcd) == h.Has("etcd"),
+			"the API server": checks(resource.CheckAPIServer) == master && (len(rollout.Drains) == 2) == master,
+			"the VIP":        r.VIP.IsValid() == balancer && waits(resource.CheckVirtualAddressWithout) == balancer,
+			"held packages":  slices.Contains(r.Held, "keepalived") == balancer && slices.Contains(r.Held, "iptables") == h.IsNode(),
+		} {
+			if !holds {
+				t.Errorf("%s: wrong for %s: %+v, %+v", h.Name, what, r, rollout)
+			}
+		}
+	}
+}
+
+func TestRebootWarningsAndProblems(t *testing.T) {
+	ha := upgradable(36, 3)
+	ha.balancers, ha.vip = 2, true
+	with := func(edit func(*draft)) draft {
+		d := ha
+		edit(&d)
+		return d
+	}
+	single := with(func(d *draft) { d.masters, d.workers, d.balancers = 1, 0, 0 })
+	pods := func(pod fact.NodePod) func(Observed) {
+		return func(o Observed) {
+			o.Cluster.Put(fact.Key{Kind: fact.KindNode, Name: "worker-0"}, fact.Node{Exists: true, Ready: true, Pods: []fact.NodePod{pod}})
+		}
+	}
+	for _, c := range []struct {
+		installed, planned draft
+		limit              []string
+		down               string
+		edit               func(Observed)
+		want               string
+	}{
+		{installed: single, planned: single, want: "warning: the API is unavailable while master-0 reboots: it is the only control-plane node"},
+		{installed: single, planned: single, want: "warning: the pods on master-0 are not evicted"},
+		{installed: upgradable(36, 3), planned: upgradable(36, 3), want: "it has the only load balancer"},
+		{installed: ha, planned: with(func(d *draft) { d.workers = 3 }), want: "warning: worker-2 is not installed yet, and is not rebooted"},
+		{installed: ha, planned: with(func(d *draft) { d.workers = 3 }), limit: []string{"worker-2"}, want: "problem: worker-2 is not installed yet"},
+		{installed: ha, planned: with(func(d *draft) { d.kubernetes = 4 }), want: "which a reboot does not apply"},
+		{installed: ha, planned: with(func(d *draft) { d.balancer = "haproxy" }), want: "runs other services than the inventory specifies: haproxy.service, nginx.service"},
+		{installed: ha, planned: ha, edit: pods(fact.NodePod{Namespace: "a", Name: "b", Bare: true}), want: "problem: worker-0 can't be drained"},
+		{installed: ha, planned: ha, edit: pods(fact.NodePod{Namespace: "a", Name: "b", Budget: "c"}), want: "warning: worker-0 the disruption budget c"},
+		{installed: ha, planned: ha, edit: pods(fact.NodePod{Namespace: "a", Name: "b", EmptyDir: true}), want: "deletes the emptyDir volumes of a/b"},
+		{installed: ha, planned: ha, down: "master-2", want: "problem: master-0 can't be rebooted while master-2 is unreachable"},
+	} {
+		w := living(t, loadDraft(t, c.installed))
+		if c.down != "" {
+			w.powerCut(c.down)
+		}
+		delta := rebootDelta(t, w, c.planned, RebootOptions{Hosts: c.limit}, nil, c.edit)
+		var said strings.Builder
+		for _, p := range delta.Problems {
+			fmt.Fprintln(&said, "problem:", p.Host, p.Summary)
+		}
+		for _, p := range delta.Risks {
+			fmt.Fprintln(&said, "warning:", p.Host, p.Summary)
+		}
+		for _, p := range delta.Destructive() {
+			fmt.Fprintln(&said, "warning:", p.Summary)
+		}
+		if !strings.Contains(said.String(), c.want) {
+			t.Errorf("the plan lacks %q:\n%s", c.want, said.String())
+		}
+	}
+}

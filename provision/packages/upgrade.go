@@ -1,0 +1,86 @@
+package packages
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/kinstall/kinstall/provision/shell"
+	"github.com/kinstall/kinstall/provision/ssh"
+)
+
+// upgradeName takes the place of a package name in the error output of an upgrade.
+const upgradeName = "(upgrade)"
+
+// failUpgrade defines a function that prints the variable "said" in the format that Explain reads,
+// and exits.
+const failUpgrade = `fail() {
+	printf '` + packageMark + upgradeName + `\n%s\n` + listsMark + `\n' "$said" >&2
+	exit 1
+}
+`
+
+// APTUpgradeScript returns a script that upgrades all packages except the given ones. It installs
+// new dependencies, such as kernels, but removes no package and keeps modified configuration files.
+// It fails if a package source can't be read, because the host would then miss updates.
+//
+// The packages are pinned in a preferences file that only this script uses. Unlike apt-mark hold,
+// that leaves the user's holds alone, and leaves nothing behind if the script is killed.
+func APTUpgradeScript(held []string) string {
+	return failUpgrade + fmt.Sprintf(`export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
+apt() {
+	apt-get -q -y -o DPkg::Lock::Timeout=0 "$@" >"$kinstall_run.apt" 2>&1 && return
+	said=$(cat "$kinstall_run.apt")
+	case $said in *'Could not get lock'*) exit %d ;; esac
+	return 1
+}
+upgrade() {
+	apt -o Dir::Etc::Preferences="$kinstall_run.pins" -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold --with-new-pkgs upgrade
+}
+own=
+eval "$(apt-config shell own Dir::Etc::Preferences/f)"
+{
+	for name in %s; do
+		if version=$(dpkg-query -W -f '${Version}\n' -- "$name" 2>/dev/null | head -n 1) && [ -n "$version" ]; then
+			printf 'Package: %%s\nPin: version %%s\nPin-Priority: %%s\n\n' "$name" "$version" 1001 "$name" '*' -1
+		fi
+	done
+	if [ -f "$own" ]; then cat -- "$own"; fi
+} >"$kinstall_run.pins"
+umask 022
+apt -o APT::Update::Error-Mode=any update || fail
+if upgrade; then exit 0; fi
+case $said in
+*'dpkg --configure -a'*)
+	dpkg --force-confdef --force-confold --configure -a >/dev/null 2>&1 || true
+	if upgrade; then exit 0; fi
+	;;
+esac
+fail
+`, ExitBusy, shell.Join(held...))
+}
+
+// DNFUpgradeScript returns a script that upgrades all packages except the given ones. dnf adds them
+// to the user's own excludes. With --nobest, dnf also keeps the packages whose new version needs a
+// new version of an excluded package.
+func DNFUpgradeScript(held []string) string {
+	exclude := ""
+	if len(held) > 0 {
+		exclude = shell.Quote("--exclude=" + strings.Join(held, ","))
+	}
+	return failUpgrade + fmt.Sprintf(`code=0
+umask 022
+dnf -y --setopt=exit_on_lock=True --refresh --nobest %s upgrade >"$kinstall_run.dnf" 2>&1 || code=$?
+said=$(cat "$kinstall_run.dnf")
+case $code in
+0) ;;
+200) exit %d ;;
+*) fail ;;
+esac
+`, exclude, ExitBusy)
+}
+
+// ExplainUpgrade uses the output of a failed upgrade script to explain the failure.
+func ExplainUpgrade(label string, exit *ssh.ExitError) error {
+	return cmp.Or(Explain(upgradeName, label, exit), error(exit))
+}
