@@ -94,8 +94,8 @@ func (w *world) rebootWatching(t *testing.T, see func(*exec.Cmd, rebootEvent), f
 	return err
 }
 
-// TestReboot tests rolling reboots of three control-plane nodes with a VIP, and two workers.
-func TestReboot(t *testing.T) {
+// TestAvailabilityReboot tests rolling reboots of three control-plane nodes with a VIP, and two workers.
+func TestAvailabilityReboot(t *testing.T) {
 	partOf(t, "availability")
 	w := newWorld(t, "e2e-reboot", kubernetes("reboot")...)
 	workers := []string{"huashan", "hengshan"}
