@@ -16,6 +16,7 @@ func TestVMWorker(t *testing.T) {
 		{"pods run with cgroup v2, the systemd driver and AppArmor", with(vmDefaults)},
 		{"a memory limit is enforced", func(t *testing.T) { w.limitsMemory(t, vmWorker) }},
 		{"kube-proxy in nftables mode", with(vmNFTables)},
+		{"kinstall reboot reboots the host that needs it", with(vmReboot)},
 		{"kube-proxy in IPVS mode", with(vmIPVS)},
 		{"a shutdown stops pods gracefully", with(vmShutdown)},
 		{"after a boot, modules are loaded and swap is off", with(vmAfterBoot)},
@@ -64,6 +65,9 @@ func vmPowerCuts(t *testing.T, w *world) {
 			}
 		}
 	}
+	if left := w.ssh(t, vmWorker, leftovers); left != "" {
+		t.Errorf("left behind: %s", left)
+	}
 	w.webAnswers(t, vmControlPlane, vmWorker)
 	w.settles(t, vmWait, "after the power cuts")
 }
@@ -101,6 +105,18 @@ func vmNFTables(t *testing.T, w *world) {
 	w.edit(t, routesBlock, "kube_proxy {\n  mode = \"nftables\"\n}\n"+routesBlock)
 	w.apply(t)
 	w.proxiesWith(t, "nftables")
+}
+
+func vmReboot(t *testing.T, w *world) {
+	const bootID = "cat /proc/sys/kernel/random/boot_id"
+	worker, controlPlane := w.ssh(t, vmWorker, "touch /run/reboot-required; "+bootID), w.ssh(t, vmControlPlane, bootID)
+	r := w.mustRun(t, "reboot", "-yes", "-if-required", w.inventory)
+	if w.ssh(t, vmWorker, bootID) == worker || w.ssh(t, vmControlPlane, bootID) != controlPlane {
+		t.Errorf("only the worker should have a new boot ID: %s", r)
+	}
+	t.Logf("the reboot took %s", r.elapsed.Round(time.Second))
+	w.proxiesWith(t, "nftables")
+	w.unchanged(t)
 }
 
 // vmIPVS changes only the worker, because the container's kernel may lack IPVS.
