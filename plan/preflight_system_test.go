@@ -24,6 +24,12 @@ func TestPreflightDistributions(t *testing.T) {
 		{name: "tried", os: "debian", version: "12"},
 		{name: "not known", os: "alpine", version: "3.22", want: []string{`runs "alpine 3.22", which kinstall does not support`}},
 		{name: "untested", os: "ubuntu", version: "24.04", want: []string{`runs "ubuntu 24.04", which kinstall accepts but has not been tested on`}},
+		{name: "untested architecture", os: "debian", version: "13", edit: func(inv *inventory.Inventory, h *fact.Host) {
+			h.Architecture = inventory.ArchitectureARM64
+			for i := range inv.Hosts {
+				inv.Hosts[i].Architecture = inventory.ArchitectureARM64
+			}
+		}, want: []string{"has an arm64 processor, which kinstall accepts but has not been tested on"}},
 		{name: "untested and installed", os: "ubuntu", version: "24.04", edit: func(_ *inventory.Inventory, h *fact.Host) {
 			h.State.Resources = map[string]*fact.Record{"package:socat": {Digest: "installed"}}
 		}},
@@ -47,7 +53,7 @@ func TestPreflightDistributions(t *testing.T) {
 		o := Observation{Facts: fact.NewSet(facts)}
 		p := &Plan{Inventory: inv, Steps: []Step{{Host: "huashan", Resource: resource.Hostname{Name: "huashan"}}}}
 		var got []string
-		for _, problem := range append(append(preflight.CheckSystem(inv, host, o), preflight.CheckRuntime(inv, host, o)...), preflight.UntestedDistributions(p.index(), Observed{Hosts: map[string]Observation{"huashan": o}}, nil)...) {
+		for _, problem := range append(append(preflight.CheckSystem(inv, host, o), preflight.CheckRuntime(inv, host, o)...), preflight.UntestedSystems(p.index(), Observed{Hosts: map[string]Observation{"huashan": o}}, nil)...) {
 			got = append(got, problem.Summary)
 		}
 		if diff := cmp.Diff(tt.want, got); diff != "" {

@@ -58,22 +58,32 @@ func HostRisks(p *model.Index, observed model.Observed, unreachable map[string]e
 			risks = append(risks, CheckConditions(p, host, observed.Hosts[name], true)...)
 		}
 	}
-	return append(risks, UntestedDistributions(p, observed, unreachable)...)
+	return append(risks, UntestedSystems(p, observed, unreachable)...)
 }
 
-// UntestedDistributions warns once about each distribution that kinstall has not been tested on. It skips hosts
-// that are already installed.
-func UntestedDistributions(p *model.Index, observed model.Observed, unreachable map[string]error) []model.Problem {
+// UntestedSystems warns once about each distribution and architecture that kinstall has not been
+// tested on. It skips hosts that are already installed.
+func UntestedSystems(p *model.Index, observed model.Observed, unreachable map[string]error) []model.Problem {
 	var risks []model.Problem
 	told := map[string]bool{}
 	for _, name := range p.Hosts() {
 		facts := observed.Hosts[name].Facts.Host
-		release, known := distribution.Of(&facts)
-		if unreachable[name] != nil || !known || release.Support != distribution.Untried || facts.OSVersion == "" || len(facts.State.Resources) > 0 || told[facts.OSName] {
+		if unreachable[name] != nil || len(facts.State.Resources) > 0 {
 			continue
 		}
-		told[facts.OSName] = true
-		risks = append(risks, model.Problem{Host: name, Summary: fmt.Sprintf("runs %q, which kinstall accepts but has not been tested on", facts.OSName), Hint: "test it on a spare machine first"})
+		var untested []string
+		if release, known := distribution.Of(&facts); known && release.Support == distribution.Untried && facts.OSVersion != "" {
+			untested = append(untested, fmt.Sprintf("runs %q", facts.OSName))
+		}
+		if facts.Architecture == inventory.ArchitectureARM64 {
+			untested = append(untested, "has an arm64 processor")
+		}
+		for _, what := range untested {
+			if !told[what] {
+				told[what] = true
+				risks = append(risks, model.Problem{Host: name, Summary: what + ", which kinstall accepts but has not been tested on", Hint: "test it on a spare machine first"})
+			}
+		}
 	}
 	return risks
 }
