@@ -75,12 +75,13 @@ const (
 	dockerLoad = `docker load --quiet --input "$upload" >/dev/null
 sync -f -- "$(docker info --format '{{.DockerRootDir}}')"
 `
-	containerdImport = `if ctr images import --help | grep -q -e --sync-fs; then
-	` + ctr + `import --local --sync-fs "$upload" >/dev/null
-else
+	containerdImport = `case $(ctr images import --help) in
+*--sync-fs*) ` + ctr + `import --local --sync-fs "$upload" >/dev/null ;;
+*)
 	` + ctr + `import --local "$upload" >/dev/null
 	sync -f -- "$(` + snapshotRoot + `)"
-fi
+	;;
+esac
 `
 	snapshotRoot = `ctr plugins ls -d id==overlayfs | sed -n 's/^[[:space:]]*root[[:space:]]*//p'`
 )

@@ -67,6 +67,7 @@ exec chroot . sh -c 'echo up; exec sleep infinity'
 for name in apt-get ctr hostname ip iptables ip6tables journalctl modprobe swapoff systemctl systemd-run; do
 	echo '#!/bin/sh' >$name
 done
+echo '[ "$3" != --help ] || echo --sync-fs' >>ctr
 cat >tar <<'END'
 #!/bin/sh
 cd "$4"
