@@ -94,8 +94,8 @@ func TestDistributions(t *testing.T) {
 			}
 		}},
 		{"SELinux' policy is told what the cluster does", func(t *testing.T) {
-			said := w.ssh(t, "emei", `sudo sh -c 'semanage fcontext -l -C -n; semanage port -l -C -n; semanage boolean -l -C -n; matchpathcon /usr/local/lib/kinstall/keepalived.sh'`)
-			for _, want := range []string{"/usr/local/lib/kinstall = /usr/local/bin", "httpd_can_network_connect", "keepalived_connect_any", ":bin_t:"} {
+			said := w.ssh(t, "emei", `sudo sh -c 'semanage boolean -l -C -n; cat /var/log/restorecon'`)
+			for _, want := range []string{"httpd_can_network_connect", "keepalived_connect_any", "restorecon /run/keepalived-kinstall.conf"} {
 				if !strings.Contains(said, want) {
 					t.Errorf("no %s in the policy:\n%s", want, said)
 				}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/order"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -49,9 +48,6 @@ func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 			continue
 		}
 		excepted := model.IsLeaving(d.Leaving, step(before).Host) && step(i).Resource.ID().Kind() == resource.KindEtcdKeys || addressComes && order.LeadsToEndpoint(step(i))
-		if turn := nodes[before].Turn; turn != nil && g.PhaseOf(step(before)) == order.PhaseBalancers {
-			excepted = excepted || slices.Contains(turn.Parts, NewStepID(step(before).Host, resource.AuthorityFile{Path: layout.CAFile}.ID()))
-		}
 		if phase(before) > phase(i) && !excepted {
 			tb.Errorf("%s (%s) waits for %s (%s)", step(i).ID(), g.PhaseOf(step(i)).Title, step(before).ID(), g.PhaseOf(step(before)).Title)
 		}

@@ -25,6 +25,9 @@ var trustFiles = map[string]string{
 // file, because the apply will overwrite that edit.
 func (p *Plan) trustedKeys(facts fact.Set, name string) []string {
 	path, state := trustFiles[name], facts.Host.State
+	if name == AuthorityKubernetes && !facts.Has(fact.Key{Kind: fact.KindFile, Name: path}) {
+		path = layout.HAProxyCAFile // the host is not a node, but may be a load balancer
+	}
 	file, err := facts.File(path)
 	record, recorded := state.Record(string(resource.AuthorityFile{Path: path}.ID()))
 	switch {

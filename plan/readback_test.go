@@ -311,7 +311,7 @@ func parse(path string, content []byte) error {
 	case path == layout.KeepalivedConfig:
 		return parseKeepalived(content)
 	case strings.HasSuffix(path, "/"+KeepalivedUnit+".d/kinstall.conf"):
-		return lines(content, `^(\[Service\]|ExecStartPre=/[a-z/.]+ interface)$`)
+		return lines(content, `^(\[Service\]|ExecStartPre=/usr/bin/env /[a-z/.]+ interface)$`)
 	case strings.HasPrefix(path, "/etc/nginx/"):
 		return parseNginx(content)
 	case strings.HasPrefix(path, "/etc/haproxy/"):
@@ -422,7 +422,7 @@ func parseUnit(content []byte) error {
 	sections := map[string]map[string]bool{
 		"Unit": {"Description": true, "Documentation": true, "After": true, "Wants": true, "Before": true, "StartLimitIntervalSec": true, "Requires": true, "PartOf": true},
 		"Service": {"Type": true, "ExecStart": true, "ExecStartPre": true, "ExecReload": true, "RuntimeDirectory": true, "Delegate": true, "KillMode": true, "Restart": true, "RestartSec": true, "TasksMax": true, "TimeoutStartSec": true, "Nice": true, "IOSchedulingClass": true, "EnvironmentFile": true, "NoNewPrivileges": true, "ProtectSystem": true, "RemainAfterExit": true, "SuccessExitStatus": true,
-			"User": true, "Group": true, "LoadCredential": true, "SyslogLevel": true, "LogLevelMax": true, "OOMScoreAdjust": true},
+			"User": true, "Group": true, "LoadCredential": true, "SyslogIdentifier": true, "SyslogLevel": true, "LogLevelMax": true, "OOMScoreAdjust": true},
 		"Install": {"WantedBy": true},
 	}
 	section := ""

@@ -19,7 +19,7 @@ func (h *testHost) selinux(t *testing.T) {
 	h.program(t, "restorecon", `for path; do case $path in -*) ;; *) [ -e "$path" ] || exit 1 ;; esac; done
 echo "restorecon $*" >>"$HOST/selinux"
 `)
-	h.program(t, "getsebool", `case $1 in haproxy_connect_any) echo "$1 --> on" ;; *) echo "$1 --> off" ;; esac
+	h.program(t, "getsebool", `case $1 in haproxy_connect_any) echo "$1 --> on" ;; haproxy_*) echo "Error getting active value for $1" >&2; exit 255 ;; *) echo "$1 --> off" ;; esac
 `)
 	h.program(t, "setsebool", `echo "setsebool $*" >>"$HOST/selinux"`)
 	h.program(t, "semanage", `case "$*" in
@@ -32,7 +32,8 @@ esac
 }
 
 // Files get the SELinux context of their destination directory. kinstall also adds the SELinux
-// rules that a custom data directory and a load balancer need.
+// rules that a custom data directory and a load balancer need. It skips booleans that are already
+// on, or that the host's policy does not have.
 func TestSELinuxStaysEnforcing(t *testing.T) {
 	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
@@ -42,14 +43,14 @@ func TestSELinuxStaysEnforcing(t *testing.T) {
 	first := f.step("emei", resource.File{Path: file, Content: "stream", Ownership: own})
 	second := f.step("emei", resource.Directory{Path: data, Ownership: own, Unit: "etcd.service", Like: "/var/lib/etcd"}, first)
 	f.step("emei", resource.Unit{Name: "nginx.service", Allowed: resource.Allowed{
-		Booleans: []string{"haproxy_connect_any", "httpd_can_network_connect"}, Ports: []int{8443, 6443},
+		Booleans: []string{"haproxy_connect_any", "haproxy_bind_all_tcp_ports", "httpd_can_network_connect", "keepalived_connect_any"}, Ports: []int{8443, 6443},
 	}}, second)
 	f.mustApply(t, f.everything(t))
 	want := []string{
 		"restorecon " + file,
 		"semanage fcontext -a -e /var/lib/etcd " + data,
 		"restorecon -R " + data,
-		"setsebool -P httpd_can_network_connect on",
+		"setsebool -P httpd_can_network_connect=on keepalived_connect_any=on",
 		"semanage port -a -t http_port_t -p tcp 6443",
 	}
 	got := strings.Split(strings.TrimSpace(h.read(t, h.path("/selinux"))), "\n")
@@ -70,7 +71,7 @@ func TestPolicyInstallationRelabelsBinaries(t *testing.T) {
 	h.selinux(t)
 	h.program(t, "restorecon", `echo "restorecon $*" >>"$HOST/selinux"`)
 	f.mustApply(t, delta)
-	want := "semanage fcontext -a -e /usr/local/bin /usr/local/lib/kinstall\nrestorecon -i -R /usr/local/bin "
+	want := "restorecon -i -R /usr/local/bin "
 	if got := h.read(t, h.path("/selinux")); !strings.HasPrefix(got, want) {
 		t.Errorf("SELinux is told\n%s", got)
 	}

@@ -302,8 +302,6 @@ printf '[main]\ngpgcheck=1\ninstallonly_limit=3\nclean_requirements_on_remove=Tr
 # --- SELinux: the real semanage and setsebool change a real store of Debian's policy. As
 # no kernel enforces it here, the programs that ask the kernel are stand-ins.
 
-policy=/etc/selinux/default/contexts/files/file_contexts.subs_dist
-sed -i '/^\/usr\/local\/lib /d' "$policy" # RHEL treats it as any other folder
 printf '(boolean %s false)\n' haproxy_connect_any keepalived_connect_any >/var/tmp/rhel.cil
 semodule -i /var/tmp/rhel.cil # booleans that only RHEL's policy has
 rm /var/tmp/rhel.cil
@@ -320,6 +318,10 @@ exit 0
 END
 program getsebool <<'END'
 #!/bin/sh
+case $1 in
+haproxy_connect_any | httpd_can_network_connect | keepalived_connect_any) ;;
+*) echo "Error getting active value for $1" >&2; exit 255 ;;
+esac
 if grep -qsx "$1=1" /var/lib/selinux/default/active/booleans.local; then echo "$1 --> on"; else echo "$1 --> off"; fi
 END
 program restorecon <<'END'

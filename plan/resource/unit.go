@@ -46,7 +46,7 @@ type Unit struct {
 
 // Allowed is a set of additional permissions for hosts where SELinux is enabled.
 type Allowed struct {
-	Booleans []string // SELinux booleans to turn on: "haproxy_connect_any"
+	Booleans []string // SELinux booleans to turn on, if the host's policy has them: "haproxy_connect_any"
 	Ports    []int    // TCP ports where web servers may listen
 }
 

@@ -66,13 +66,16 @@ move() {
 	done
 }
 selinux() { command -v selinuxenabled >/dev/null && selinuxenabled; }
-relabel() { if selinux; then restorecon "$@"; fi; }
+relabel() { if selinux; then piped restorecon "$@"; fi; }
+piped() ( # COMMAND…: for programs that SELinux lets write to a pipe, but not to this script's log
+	said=$("$@" 2>&1 </dev/null) || { code=$?; printf '%s\n' "$said" >&2; exit "$code"; }
+)
 leave() { # removes the temporary files that were not renamed
 	if [ -n "$tmp" ]; then rm -rf -- "$tmp"; fi
 	if [ -n "$new" ]; then with "$new" rm -f --; fi
 }
 directory() { # creates a missing directory, readable by all users
-	[ -d "$1" ] || (umask 022; mkdir -p -- "$1")
+	[ -d "$1" ] || (umask 022; if selinux; then mkdir -p -Z -- "$1"; else mkdir -p -- "$1"; fi)
 }
 sent() { # prints the script's input; printf is a builtin, so the data is not in the process list
 	if [ -n "${kinstall_text-}" ]; then printf %b "$kinstall_text"; else cat; fi

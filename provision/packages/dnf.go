@@ -9,7 +9,7 @@ import (
 
 // relabeledPaths lists the paths that must be relabeled after the SELinux container policy package
 // is installed.
-var relabeledPaths = []string{"/usr/local/bin", "/opt/cni", "/etc/containerd", "/etc/docker", "/etc/kubernetes", "/usr/local/lib/kinstall"}
+var relabeledPaths = []string{"/usr/local/bin", "/opt/cni", "/etc/containerd", "/etc/docker", "/etc/kubernetes"}
 
 // DNFScript returns a script that installs packages with dnf. dnf starts no services and removes no
 // conflicting packages. The script succeeds if the packages are installed in the end, even if dnf
@@ -20,13 +20,7 @@ var relabeledPaths = []string{"/usr/local/bin", "/opt/cni", "/etc/containerd", "
 // need a reboot. If another process holds dnf's lock, dnf exits with 200 and the script exits with
 // ExitBusy.
 func DNFScript(names []string) string {
-	return fmt.Sprintf(`label() {
-	if ! selinux; then return; fi
-	if command -v semanage >/dev/null; then # scripts that keepalived runs are programs
-		%[7]s	fi
-	restorecon -i -R %[6]s
-}
-install() {
+	return fmt.Sprintf(`install() {
 	for name; do
 		shift
 		case $name in kernel-*) name=$name-$(uname -r) ;; esac
@@ -36,7 +30,7 @@ install() {
 	dnf -y --setopt=exit_on_lock=True --setopt=install_weak_deps=False --setopt='*.skip_if_unavailable=True' $refresh install "$@" >"$kinstall_run.dnf" 2>&1 || code=$?
 	said=$(cat "$kinstall_run.dnf")
 	case $code in
-	0) label; return ;;
+	0) relabel -i -R %[6]s; return ;;
 	200) exit %[2]d ;;
 	esac
 	rpm -q "$@" >/dev/null 2>&1
@@ -57,7 +51,7 @@ if [ "$#" -eq 0 ]; then exit 0; fi
 printf '%[4]s\n%%s\n%[5]s\n' "$lists" >&2
 grep -r -H -s '^[[]' /etc/yum.repos.d >&2 || true
 exit 1
-`, shell.Join(names...), ExitBusy, packageMark, listsMark, sourcesMark, shell.Join(relabeledPaths...), AlikeScript("/usr/local/lib/kinstall", "/usr/local/bin"))
+`, shell.Join(names...), ExitBusy, packageMark, listsMark, sourcesMark, shell.Join(relabeledPaths...))
 }
 
 // dnfCauses are the known dnf failures, matched in order.
@@ -87,9 +81,3 @@ var dnfCauses = []cause{
 // unreadableRepository matches the name of an unreadable repository in dnf's output, with the
 // reason on the next line.
 var unreadableRepository = regexp.MustCompile(`(?m)^Errors during downloading metadata for repository '([^']+)':\n +- (.*)`)
-
-// AlikeScript returns a script that gives the first directory the same SELinux contexts as the
-// second directory.
-func AlikeScript(directory, like string) string {
-	return fmt.Sprintf("semanage fcontext -l -C | grep -qxF %[1]s' = '%[2]s || semanage fcontext -a -e %[2]s %[1]s\n", directory, like)
-}

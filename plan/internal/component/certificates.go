@@ -82,7 +82,7 @@ type authorityRow struct {
 // CSRs, so control-plane nodes get the Kubernetes CA's key unless an external signer holds it.
 // Hosts get the other CAs' keys only in the encrypted copy of the pki directory (see pkiCopies).
 func (c *Compiler) authorityTable() []authorityRow {
-	rows := []authorityRow{{layout.CAFile, AnyOf(OnNodes, onBalanced(layout.CAFile)), layout.AuthorityKubernetes, resource.PartCertificate}}
+	rows := []authorityRow{{layout.CAFile, OnNodes, layout.AuthorityKubernetes, resource.PartCertificate}}
 	if c.clientCA() != layout.CAFile {
 		rows[0].part = resource.PartBundle
 		rows = append(rows, authorityRow{layout.ClientCAFile, OnNodes, layout.AuthorityKubernetes, resource.PartCertificate})
@@ -94,6 +94,7 @@ func (c *Compiler) authorityTable() []authorityRow {
 		}
 	}
 	return append(rows, []authorityRow{
+		{layout.HAProxyCAFile, onBalanced(layout.HAProxyCAFile), layout.AuthorityKubernetes, rows[0].part},
 		{layout.FrontProxyCAFile, OnControlPlane, layout.AuthorityFrontProxy, resource.PartCertificate},
 		{layout.SaKeyFile, OnControlPlane, layout.AuthorityServiceAccount, resource.PartPrivateKey},
 		{layout.SaPublicFile, OnControlPlane, layout.AuthorityServiceAccount, resource.PartPublicKey},

@@ -11,6 +11,10 @@ import (
 // haproxyListens matches the API frontend's port in a HAProxy configuration.
 var haproxyListens = regexp.MustCompile(`(?m)^frontend kinstall-apiserver .*\n\s*bind \S*:(\d+)`)
 
+// haproxyBooleans let HAProxy listen on and connect to any port. RHEL's SELinux policy has the first
+// boolean, and Debian's has the others.
+var haproxyBooleans = []string{"haproxy_connect_any", "haproxy_bind_all_tcp_ports", "haproxy_connect_all_tcp_ports"}
+
 // haproxyBalancer describes HAProxy in TCP mode, run by the distribution's own systemd service. The
 // service reads the default configuration file and then kinstall's file. kinstall leaves the
 // default file to the user.
@@ -21,13 +25,13 @@ func haproxyBalancer() BalancerKind {
 		Unit:     layout.HaproxyUnit,
 		Program:  "haproxy",
 		Quit:     "USR1",
-		allowed:  []string{"haproxy_connect_any"},
+		allowed:  haproxyBooleans,
 		Listens:  haproxyListens,
 		Files: []balancerFile{
 			{Path: "/etc/haproxy/kinstall.cfg", Upstream: true, test: resource.HAProxyTest},
 			{Path: "/etc/systemd/system/haproxy.service.d/kinstall.conf", restart: true},
 		},
-		credentials: []string{layout.CAFile},
+		credentials: []string{layout.HAProxyCAFile},
 		Asks:        anonymousAsk,
 	}
 }
@@ -42,12 +46,12 @@ func localBalancer() BalancerKind {
 		Unit:     layout.LocalUnit,
 		Program:  "haproxy",
 		Quit:     "USR1",
-		allowed:  []string{"haproxy_connect_any"},
+		allowed:  haproxyBooleans,
 		Files: []balancerFile{
 			{Path: "/etc/haproxy/kinstall-local.cfg", Upstream: true, test: resource.LocalHAProxyTest},
 			{Path: "/etc/systemd/system/" + layout.LocalUnit, restart: true},
 		},
-		credentials: []string{layout.CAFile},
+		credentials: []string{layout.HAProxyCAFile},
 		Local:       true,
 		idle:        []string{layout.HaproxyUnit},
 		// Always rely on polling, because there are too many node-local balancers to reconfigure

@@ -44,6 +44,8 @@ type BalancerKind struct {
 	// webServer is true if SELinux treats the balancer as a web server, which may listen on only a
 	// few ports.
 	webServer bool
+	// beforeStart is the unit's resource.Unit.BeforeStart.
+	beforeStart string
 	// The field "idle" lists the systemd units that the balancer's packages start but that kinstall
 	// does not need.
 	idle []string
@@ -178,7 +180,7 @@ func (c *Compiler) loadBalancer(h inventory.Host) {
 		return
 	}
 	var packages []model.StepID
-	unit := resource.Unit{Name: b.Unit, Idle: b.idle, Allowed: resource.Allowed{Booleans: b.allowed}}
+	unit := resource.Unit{Name: b.Unit, Idle: b.idle, BeforeStart: b.beforeStart, Allowed: resource.Allowed{Booleans: b.allowed}}
 	if b.webServer {
 		unit.Allowed.Ports = []int{c.Inventory.LoadBalancer.Port}
 		for _, l := range c.Inventory.LoadBalancer.Listeners {
@@ -219,6 +221,10 @@ func (c *Compiler) loadBalancer(h inventory.Host) {
 		unit.Inputs = append(unit.Inputs, input)
 		unit.ReloadOn = append(unit.ReloadOn, input.ID())
 	}
+	if len(read) > 0 {
+		// With earlier versions of kinstall, HAProxy read CAFile. Dropping that input needs no restart.
+		unit.ReloadOn = append(unit.ReloadOn, resource.AuthorityFile{Path: layout.CAFile}.ID())
+	}
 	c.addService(h.Name, unit, c.balancerRollout(h, b), model.InputSteps(h.Name, unit.Inputs))
 	c.virtualAddress(h, b)
 }
@@ -228,7 +234,7 @@ func (c *Compiler) upstream(b BalancerKind, h inventory.Host) upstream {
 	inv := c.Inventory
 	lb := inv.LoadBalancer
 	data := upstream{
-		Timeout: duration(lb.Timeout), Authority: layout.CAFile, Interval: duration(CheckInterval(inv)), Ready: "200",
+		Timeout: duration(lb.Timeout), Authority: layout.HAProxyCAFile, Interval: duration(CheckInterval(inv)), Ready: "200",
 	}
 	if !anonymousAsk(inv) {
 		data.Ready = "401" // without anonymous access, the API server answers every health check with 401

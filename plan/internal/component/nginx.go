@@ -27,6 +27,9 @@ func NginxBalancer() BalancerKind {
 			{Path: "/etc/nginx/stream.d/kinstall.conf", Upstream: true, folder: true, test: resource.NginxTest},
 			{Path: "/etc/nginx/modules-enabled/99-kinstall-stream.conf", test: resource.NginxTest},
 		},
-		Asks: func(*inventory.Inventory) bool { return false },
+		// If nginx is stopped, its configuration test leaves an empty PID file. That file has an
+		// SELinux label that the service may not write to.
+		beforeStart: "[ -s /run/nginx.pid ] || rm -f /run/nginx.pid\n",
+		Asks:        func(*inventory.Inventory) bool { return false },
 	}
 }

@@ -241,6 +241,9 @@ func directories() []directory {
 		{"/etc/kinstall", 0o755, everywhere},
 		{"/var/lib/kubelet", 0o750, OnNodes},
 		{"/var/lib/kubelet/pki", 0o755, OnNodes},
+		// The kubelet would create this directory with its parent's SELinux label, on which Debian's
+		// policy allows no mounts.
+		{"/var/lib/kubelet/pods", 0o750, OnNodes},
 		{"/var/lib/kube-proxy", 0o755, OnProxied},
 	}
 }
@@ -309,7 +312,7 @@ func OnProxied(inv *inventory.Inventory, h inventory.Host) bool {
 }
 
 func hasPKI(inv *inventory.Inventory, h inventory.Host) bool {
-	return AnyOf(OnNodes, OnEtcd, OnFlannelEtcd, onBalanced(layout.CAFile))(inv, h)
+	return AnyOf(OnNodes, OnEtcd, OnFlannelEtcd)(inv, h)
 }
 
 // AnyOf selects the hosts that satisfy at least one condition.

@@ -37,7 +37,7 @@ func (c *Compiler) virtualAddress(h inventory.Host, b BalancerKind) {
 	slices.Sort(peers)
 
 	script := c.script(h.Name, layout.KeepalivedScript, map[string]any{
-		"Own": h.Address.String(), "RunDirectory": layout.RunDirectory, "InterfaceFile": layout.KeepalivedInterface,
+		"Own": h.Address.String(), "InterfaceFile": layout.KeepalivedInterface,
 		"Connect": fmt.Sprintf(": </dev/tcp/127.0.0.1/%d", lb.Port),
 	})
 	dropIn := c.dropIn(h.Name, layout.KeepalivedUnit, "kinstall.conf", "keepalived.conf", map[string]any{"Script": layout.KeepalivedScript})
@@ -49,7 +49,7 @@ func (c *Compiler) virtualAddress(h inventory.Host, b BalancerKind) {
 	}
 	inputs := []resource.Input{resource.Package{Name: "keepalived"}, script, dropIn}
 	before := [][]model.StepID{packages, model.IDOf(h.Name, script)}
-	reload := []resource.ID{script.ID()}
+	reload := []resource.ID{script.ID(), dropIn.ID()} // the drop-in matters only at the next start
 	if lb.VirtualAddress.Is4() {
 		data["Version"], data["PasswordFile"] = 2, layout.KeepalivedAuth
 		password := resource.AuthorityFile{

@@ -60,6 +60,10 @@ const (
 	KubeletServingPair = "/var/lib/kubelet/pki/kubelet-server-current.pem"
 )
 
+// HAProxyCAFile is HAProxy's copy of CAFile. SELinux and AppArmor do not let HAProxy read
+// /etc/kubernetes.
+const HAProxyCAFile = "/etc/haproxy/kinstall-ca.crt"
+
 // KeyFile returns the path of a certificate's private key, which is NAME.key for NAME.crt. A
 // certificate file with any other suffix contains its own key, so KeyFile returns that path
 // unchanged.

@@ -116,7 +116,7 @@ const (
 	KeepalivedScript = "/usr/local/lib/kinstall/keepalived.sh"
 	// KeepalivedInterface is the file that names keepalived's network interface. The host
 	// regenerates it each time keepalived starts, so keepalived still works after the interface is
-	// renamed.
-	KeepalivedInterface = RunDirectory + "/keepalived-interface.conf"
-	RunDirectory        = "/run/kinstall"
+	// renamed. RHEL's SELinux policy lets keepalived read only the files in /run whose path starts
+	// with /run/keepalived.
+	KeepalivedInterface = "/run/keepalived-kinstall.conf"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
-	"github.com/kinstall/kinstall/provision/packages"
+	"github.com/kinstall/kinstall/provision/internal/service"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
@@ -52,12 +52,5 @@ func labelScript(d resource.Directory) string {
 	if d.Like == "" || d.Like == d.Path {
 		return "relabel -R \"$dir\"\n"
 	}
-	return fmt.Sprintf(`if selinux; then
-	if ! command -v semanage >/dev/null; then
-		echo "can't set the SELinux context of $dir: semanage is missing (dnf install policycoreutils-python-utils)" >&2
-		exit 1
-	fi
-	%s	restorecon -R "$dir"
-fi
-`, packages.AlikeScript(shell.Quote(d.Path), shell.Quote(d.Like)))
+	return service.AlikeScript(d.Path, d.Like) + "relabel -R \"$dir\"\n"
 }

@@ -41,5 +41,5 @@ func Sysctl(ctx context.Context, t *Task, s resource.Sysctl) (fact.Record, error
 
 // Module loads a kernel module.
 func Module(ctx context.Context, t *Task, m resource.Module) (fact.Record, error) {
-	return t.Change.Record, t.Machine.Script(ctx, t.Label, "modprobe -- "+shell.Quote(m.Name)+"\n")
+	return t.Change.Record, t.Machine.Script(ctx, t.Label, "piped modprobe -- "+shell.Quote(m.Name)+"\n")
 }

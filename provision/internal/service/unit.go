@@ -13,28 +13,6 @@ import (
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// SELinuxScript returns a script that sets the SELinux booleans and port labels that a service
-// needs. The script skips each setting that is already correct, because a change of the SELinux
-// policy takes seconds.
-func SELinuxScript(a resource.Allowed) string {
-	if len(a.Booleans)+len(a.Ports) == 0 {
-		return ""
-	}
-	var b strings.Builder
-	b.WriteString("if selinux; then\n")
-	for _, name := range a.Booleans {
-		fmt.Fprintf(&b, "\tcase $(getsebool %[1]s) in *' on') ;; *) setsebool -P %[1]s on || exit ;; esac\n", shell.Quote(name))
-	}
-	if len(a.Ports) > 0 {
-		b.WriteString("\tports=$(semanage port -l | sed -n 's/^http_port_t *tcp *//p' | tr -d , | tr '\\n' ' ') || exit\n")
-	}
-	for _, port := range a.Ports {
-		fmt.Fprintf(&b, "\tcase \" $ports \" in *' %[1]d '*) ;; *) semanage port -a -t http_port_t -p tcp %[1]d 2>/dev/null || semanage port -m -t http_port_t -p tcp %[1]d || exit ;; esac\n", port)
-	}
-	b.WriteString("fi\n")
-	return b.String()
-}
-
 // DaemonReload reloads all systemd unit files. The reload is unconditional, because systemd's
 // NeedDaemonReload property misses a file that was restored with its old modification time.
 const DaemonReload = "systemctl daemon-reload || exit\n"

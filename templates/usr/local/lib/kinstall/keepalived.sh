@@ -12,8 +12,9 @@ interface() {
 		echo "no interface has the address "{{sh .Own}} >&2
 		exit 1
 	fi
-	mkdir -p -m 0755 {{sh .RunDirectory}}
 	printf 'interface %s\n' "$name" >{{sh .InterfaceFile}}
+	# A new file gets the SELinux label of /run, which keepalived may not read.
+	if command -v selinuxenabled >/dev/null && selinuxenabled; then restorecon {{sh .InterfaceFile}} >/dev/null 2>&1 || true; fi
 }
 
 case ${1-} in

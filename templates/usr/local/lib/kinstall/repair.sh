@@ -59,8 +59,11 @@ parameters() {
 }
 
 failed=0
-parameters
-names || failed=1
 network=/usr/local/lib/kinstall/network.sh
-if [ -x "$network" ]; then "$network" || failed=1; fi
+# This shell keeps the lock. SELinux would log a denial for each ip or iptables that inherited it.
+{
+	parameters
+	names || failed=1
+	if [ -x "$network" ]; then "$network" || failed=1; fi
+} 8>&-
 exit $failed
