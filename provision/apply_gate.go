@@ -54,7 +54,7 @@ func (e clusterChecks) gate(ctx context.Context, g resource.Gate, report func(st
 	if err == nil && g.Kind == resource.CheckEtcd {
 		return e.checkHistory(ctx, report)
 	}
-	return err
+	return e.explainTimeout(ctx, err, g.Watches)
 }
 
 // tryGate checks once whether the condition that g waits for is met.

@@ -2,6 +2,7 @@ package provision
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/internal/service"
 	"github.com/kinstall/kinstall/provision/shell"
+	"github.com/kinstall/kinstall/provision/ssh"
 )
 
 func applyUnit(ctx context.Context, t *task, u resource.Unit) (fact.Record, error) {
@@ -50,7 +52,11 @@ func applyUnit(ctx context.Context, t *task, u resource.Unit) (fact.Record, erro
 		}
 	}
 	record := fact.Record{Inputs: digests}
-	return record, t.startAndRecord(ctx, service.SELinuxScript(u.Allowed)+script, record)
+	err = t.startAndRecord(ctx, service.SELinuxScript(u.Allowed)+script, record)
+	if errors.As(err, new(*ssh.ExitError)) {
+		err = withDenial(ctx, t.executor.Fleet, err, []resource.Process{{Host: t.item.Step.Host, Unit: u.Name}})
+	}
+	return record, err
 }
 
 func removeUnit(ctx context.Context, t *task, o resource.Orphan) error {

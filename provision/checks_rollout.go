@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/kinstall/kinstall/plan"
@@ -116,7 +117,7 @@ func (e clusterChecks) waitAfterChange(ctx context.Context, r plan.Rollout, befo
 		now = seen
 		return nil
 	})
-	return now, err
+	return now, e.explainTimeout(ctx, err, slices.Concat(slices.Collect(maps.Values(byHost))...))
 }
 
 var errCheckingUptime = errors.New("healthy; checking that it stays up")

@@ -141,6 +141,8 @@ func (h *testHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer)
 		"/etc/hostname", h.path("/etc/hostname"),
 		"/etc/firewalld", h.path("/etc/firewalld"),
 		"/etc/systemd/system/", h.path("/etc/systemd/system/"),
+		"/var/log/audit/", h.path("/var/log/audit/"),
+		"/sys/fs/selinux/", h.path("/sys/fs/selinux/"),
 		"/proc/sys/", h.path("/proc/sys/"),
 		"/usr/sbin/policy-rc.d", h.path("/bin/policy-rc.d"),
 		"PATH=/usr/local/sbin:", "PATH="+h.bin+":/usr/local/sbin:",

@@ -1,9 +1,13 @@
 package provision
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -74,5 +78,35 @@ func TestPolicyInstallationRelabelsBinaries(t *testing.T) {
 	want := "restorecon -i -R /usr/local/bin "
 	if got := h.read(t, h.path("/selinux")); !strings.HasPrefix(got, want) {
 		t.Errorf("SELinux is told\n%s", got)
+	}
+}
+
+// A failed start and a wait that times out both name the service's denial.
+func TestDenialIsReported(t *testing.T) {
+	const want = "SELinux denied name_bind on port 8443 (http_port_t) for haproxy (haproxy_t)"
+	f := newFleet(t, fleet.Options{}, "emei")
+	h := f.hosts["emei"]
+	h.program(t, "journalctl", "")
+	h.program(t, "systemctl", `case "$*" in
+show*ActiveState*) printf 'LoadState=loaded\nActiveState=failed\n' ;;
+*restart*) exit 1 ;;
+esac`)
+	h.file(t, "/sys/fs/selinux/enforce", "1")
+	h.file(t, "/var/log/audit/audit.log", fmt.Sprintf("type=AVC msg=audit(%d.000:1): avc:  denied  { name_bind } for  pid=7 comm=\"haproxy\" src=8443 "+
+		"scontext=u:r:haproxy_t:s0 tcontext=u:r:http_port_t:s0 tclass=tcp_socket permissive=0\n", time.Now().Unix()))
+	f.step("emei", resource.Unit{Name: "haproxy.service"})
+	_, err := f.executor().Apply(t.Context(), f.everything(t))
+	var denied *DeniedError
+	if !errors.As(err, &denied) || denied.Denial != want || denied.Hint() == "" {
+		t.Errorf("a failed start: %v", err)
+	}
+
+	expired, cancel := context.WithDeadline(t.Context(), time.Time{})
+	defer cancel()
+	for unit, suffix := range map[string]string{"haproxy.service": "; on emei, " + want, "nginx.service": ""} {
+		err := clusterChecks{Executor: f.executor()}.explainTimeout(expired, errors.New("timed out"), []resource.Process{{Host: "emei", Unit: unit}})
+		if err.Error() != "timed out"+suffix {
+			t.Errorf("waiting for %s: %v", unit, err)
+		}
 	}
 }

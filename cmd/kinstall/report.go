@@ -206,6 +206,9 @@ func printFailure(w io.Writer, paint func(style, text string) string, r provisio
 	var process *provision.ProcessError
 	switch {
 	case errors.As(err, &exit) && !isStale(err):
+		if denied := new(*provision.DeniedError); errors.As(err, denied) {
+			field("cause", (*denied).Denial)
+		}
 		field("command", exit.Command)
 		field("exit code", fmt.Sprint(exit.ExitCode))
 		field("stderr", lastLines(string(exit.Stderr), maxStderrLines))

@@ -16,6 +16,15 @@ const badValue = "the value of $1 is invalid: check args in the inventory"
 
 // The causes are tested in order, so specific patterns come before generic ones.
 var causes = []cause{
+	// These match the text of Unit.Denial and Pod.Denial.
+	{regexp.MustCompile(`SELinux denied the capability (?:sys_chroot|dac_override) for haproxy `),
+		"Debian's SELinux policy rejects two lines of Debian's /etc/haproxy/haproxy.cfg: remove chroot, and move the stats socket to /run/haproxy-admin.sock"},
+	{regexp.MustCompile(`SELinux denied [\w ]+ on (?:file|dir|lnk_file|sock_file) `),
+		"the file may have the wrong SELinux label: run restorecon -Rv on its directory; see docs/reference/selinux.md"},
+	{regexp.MustCompile(`SELinux denied `),
+		"ausearch -m avc | audit2why shows which boolean or rule is missing; see docs/reference/selinux.md"},
+	{regexp.MustCompile(`AppArmor denied `),
+		"allow the access in /etc/apparmor.d/local and reload the profile with apparmor_parser -r; see docs/reference/selinux.md"},
 	// inotify(7) returns ENOSPC when the watch limit is reached, and EMFILE when the instance limit
 	// is reached. Their messages are "no space left on device" and "too many open files", so these
 	// patterns must come before the pattern for a full disk.

@@ -89,7 +89,7 @@ type Query struct {
 	// digest.
 	WantSHA256 string
 	// In a file query, set Content to request the file's content. The field must never be set for a
-	// file that holds a secret.
+	// file that holds a secret. In a unit query, Content requests Unit.Denial even if the unit runs.
 	Content bool
 	// The field Block applies to file queries. If it is true, WantSHA256 is compared only with the
 	// section that kinstall manages in the file, including the section's marker lines.

@@ -34,6 +34,9 @@ type Unit struct {
 	// Log holds the last journal lines of a failing unit, without a trailing newline. It is empty
 	// for other units.
 	Log string
+	// Denial describes the SELinux or AppArmor denial that probably made the unit fail, or is "". For
+	// a running unit it is a denied port or execution of the last minute; set Query.Content to request it.
+	Denial string
 }
 
 // Running reports whether the unit is active. That includes a completed oneshot unit,
@@ -80,10 +83,17 @@ func (u Unit) Trouble() string {
 	if u.NRestarts > 0 {
 		details = append(details, "restarted "+times(u.NRestarts))
 	}
-	if len(details) == 0 {
-		return state
+	if len(details) > 0 {
+		state += ": " + strings.Join(details, ", ")
 	}
-	return state + ": " + strings.Join(details, ", ")
+	return withDenial(state, u.Denial)
+}
+
+func withDenial(trouble, denial string) string {
+	if denial == "" {
+		return trouble
+	}
+	return trouble + "; " + denial
 }
 
 // The end method describes how the unit's main process ended, by its exit code or signal. If
@@ -155,6 +165,8 @@ type Pod struct {
 	// recent restart, the lines are from the previous container. If there is no container, they are
 	// from the kubelet.
 	Log string
+	// Denial describes the SELinux or AppArmor denial that probably made the container fail, or is "".
+	Denial string
 }
 
 // Trouble describes the failure of a pod that should be running, or returns "" if it is healthy.
@@ -163,11 +175,11 @@ func (p Pod) Trouble() string {
 	case !p.Running && p.UID == "":
 		return "does not run: the kubelet has not started it"
 	case !p.Running && p.Attempt == 0:
-		return "does not run"
+		return withDenial("does not run", p.Denial)
 	case !p.Running:
-		return "does not run: restarted " + times(p.Attempt)
+		return withDenial("does not run: restarted "+times(p.Attempt), p.Denial)
 	case p.Attempt > 1 && p.Age <= Settling && p.Before > 0 && p.Before <= Settling:
-		return "running, but unstable: restarted " + times(p.Attempt)
+		return withDenial("running, but unstable: restarted "+times(p.Attempt), p.Denial)
 	}
 	return ""
 }

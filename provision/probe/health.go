@@ -44,6 +44,7 @@ func (p *parser) units(set fact.Set, queries []fact.Query) {
 		if log := p.answers[logLabel(i)]; !log.failed {
 			unit.Log = logTail(fact.CrashLast(withoutSystemd(q.Name, string(log.text))))
 		}
+		unit.Denial = p.unitDenial(q.Name, unit, blocks[i], set.Host)
 		set.Put(q.Key(), unit)
 	}
 }
@@ -103,15 +104,24 @@ func started(host fact.Host, began time.Duration, word string) (id string, at ti
 	return host.BootID + "/" + word, host.Time.Add(-age), age
 }
 
+// staticPod parses the state of a static pod, and adds the denial that made it fail.
+func (p *parser) staticPod(name string, text []byte, host fact.Host) (fact.Pod, error) {
+	pod, err := parsePod(text, host)
+	if err == nil {
+		pod.Denial = p.podDenial(name, pod, host)
+	}
+	return pod, err
+}
+
 // parsePod parses the state of a static pod. Line 1 is "pod UID RESTARTS PID TICKS", with "-" for
 // missing values. Line 2 is the first line of the previous container's log, whose timestamp shows
 // when that container started. The remaining lines are the end of a log.
-func parsePod(text []byte, host fact.Host) (any, error) {
+func parsePod(text []byte, host fact.Host) (fact.Pod, error) {
 	head, log, _ := strings.Cut(string(text), "\n")
 	first, log, _ := strings.Cut(log, "\n")
 	words := strings.Split(head, " ")
 	if len(words) != 5 || words[0] != "pod" {
-		return nil, fmt.Errorf("unexpected answer %s", excerpt(text))
+		return fact.Pod{}, fmt.Errorf("unexpected answer %s", excerpt(text))
 	}
 	var pod fact.Pod
 	if words[1] != "-" {
@@ -125,7 +135,7 @@ func parsePod(text []byte, host fact.Host) (any, error) {
 		}
 		n, err := strconv.Atoi(word)
 		if err != nil {
-			return nil, fmt.Errorf("unreadable number %q", word)
+			return fact.Pod{}, fmt.Errorf("unreadable number %q", word)
 		}
 		*into = n
 	}

@@ -39,6 +39,7 @@ func Parse(output []byte, queries []fact.Query) (fact.Set, error) {
 	host := p.host()
 	set := fact.NewSet(host)
 	p.networkProbes(&set, queries)
+	p.readDenials()
 	var units, packages []fact.Query
 	var routes, images bool
 	var tables map[string][]route
@@ -64,7 +65,7 @@ func Parse(output []byte, queries []fact.Query) (fact.Set, error) {
 		case fact.KindUnit:
 			units = append(units, q)
 		case fact.KindStaticPod:
-			p.put(set, q, about, strconv.Itoa(i), func(text []byte) (any, error) { return parsePod(text, host) })
+			p.put(set, q, about, strconv.Itoa(i), func(text []byte) (any, error) { return p.staticPod(q.Name, text, host) })
 		case fact.KindPackage:
 			packages = append(packages, q)
 		case fact.KindRoute:
@@ -114,6 +115,7 @@ func Parse(output []byte, queries []fact.Query) (fact.Set, error) {
 type parser struct {
 	answers map[string]answer
 	used    map[string]bool
+	denials []denial
 	errs    []error
 	wrong   int // number of bad answers, including those in errs
 }

@@ -78,6 +78,7 @@ func script(queries []fact.Query, address, statePath, digestsPath string) (strin
 	var files, sysctls, modules, units, pods, packages, dockerImages, paths, views, switches, etcdData, neighbors, certificates, keyrings list
 	var rules, tables, conditions []string
 	routes4, routes6, images := 0, 0, 0
+	denials := false
 	if _, err := netip.ParseAddr(address); err != nil {
 		return "", fmt.Errorf("probe: address: %w", err)
 	}
@@ -135,6 +136,7 @@ func script(queries []fact.Query, address, statePath, digestsPath string) (strin
 				return "", bad("not the name of a systemd unit")
 			}
 			units.add(q.Name)
+			denials = denials || q.Content
 		case fact.KindCondition:
 			conditions = append(conditions, "\t"+shell.Join(append([]string{"condition", number, q.Script}, q.Args...)...))
 		case fact.KindStaticPod:
@@ -266,6 +268,9 @@ func script(queries []fact.Query, address, statePath, digestsPath string) (strin
 		calls []string
 	}{{"route_tables", tables}, {"firewall_rules", rules}, {"conditions", conditions}} {
 		fmt.Fprintf(&b, "%s() {\n%s\n}\n", f.name, strings.Join(append(f.calls, "\t:"), "\n"))
+	}
+	if denials {
+		b.WriteString("denials=1\n")
 	}
 	b.WriteString("main </dev/null\n")
 	return b.String(), nil

@@ -45,6 +45,11 @@ count=0
 # The kubelet's pod log directory, and the proc file system.
 pod_logs=/var/log/pods
 processes=/proc
+# auditd's log, and a path for each of SELinux and AppArmor that exists if it is enabled.
+audit_log=/var/log/audit/audit.log
+security_modules=/sys/fs/selinux/enforce$nl/sys/kernel/security/apparmor
+# denials is 1 if a query asks for denials, or if a unit or static pod is unhealthy.
+denials=0
 # File content is compared, displayed and kept in memory, so its size is limited. The
 # limits are in bytes: for one file, and for all files together.
 content_limit=524288
@@ -470,7 +475,7 @@ ask_units() {
 	capture units systemctl_show -p LoadState -p ActiveState -p SubState -p UnitFileState \
 		-p NeedDaemonReload -p MainPID -p ExecMainStartTimestampMonotonic \
 		-p NRestarts -p Result -p ExecMainCode -p ExecMainStatus -p ExecMainPID \
-		-p InvocationID -- $units
+		-p InvocationID -p StateChangeTimestampMonotonic -- $units
 	unit_logs "$capture_out"
 }
 
@@ -521,6 +526,7 @@ unit_logs() {
 			;;
 		esac
 		answer "log.$number" ok "$log_end$out"
+		denials=1
 	done
 }
 
@@ -685,7 +691,7 @@ log_before() {
 # log_first FILE sets first to the log's first line, which shows the start time.
 log_first() { first=$(head -c 4096 "$1" 2>/dev/null | head -n 1 | tr -d '\000'); }
 
-log_end() { out=$(tail -c 16384 "$1" 2>/dev/null | tail -n 15 | tr -d '\000'); }
+log_end() { denials=1 out=$(tail -c 16384 "$1" 2>/dev/null | tail -n 15 | tr -d '\000'); }
 
 # pod_words INDEX NAMESPACE NAME NODE sets out to the kubelet's log lines about a pod.
 # They explain why a pod has no log, such as an invalid manifest or a missing image.
@@ -696,6 +702,25 @@ pod_words() {
 	name=${name%% *}
 	journal kubelet.service 300 "$name"
 }
+
+# ask_denials answers with the latest denials of SELinux and AppArmor. Without auditd,
+# they are in the journal, as audit records or as kernel messages.
+ask_denials() {
+	if [ "$denials" = 0 ]; then return; fi
+	for path in $security_modules; do
+		if [ ! -e "$path" ]; then continue; fi
+		answer denials ok "$(
+			tail -c 2097152 "$audit_log" 2>/dev/null | denied
+			echo
+			if [ "$journal_answers" = yes ] && has journalctl; then
+				timeout 5 journalctl --no-pager -q -b -o short-unix -n 2000 _TRANSPORT=audit _TRANSPORT=kernel 2>/dev/null | denied
+			fi
+		)"
+		return
+	done
+}
+
+denied() { tr -d '\000' | grep -e 'avc: *denied' -e 'apparmor="DENIED"' | tail -c 262144; }
 
 # ask_packages queries every installed package manager. The host's distribution
 # determines which answer is used. dpkg-query exits with 1 if a package is unknown.
@@ -1133,6 +1158,7 @@ main() {
 	ask_modules
 	ask_units
 	ask_pods
+	ask_denials
 	ask_packages
 	# Before the first installation, existing routes may conflict with the cluster's.
 	if [ "$routes4" = 1 ] || [ ! -e "$state_path" ]; then
