@@ -21,6 +21,9 @@ var rootUbuntu string
 //go:embed root-vm.sh
 var rootVM string
 
+//go:embed root-selinux.sh
+var rootSELinux string
+
 // release is an operating system for machines: a Debian release, or Debian modified to resemble
 // another distribution.
 type release struct {
@@ -62,9 +65,8 @@ var releases = map[string]release{
 		suite:   "trixie",
 		offline: []string{"haproxy", "keepalived", "libnginx-mod-stream", "nginx"},
 		prepare: "PACKAGES='auditd policycoreutils-python-utils selinux-policy-default'\n" + rootVM,
-		setup: "sed -i 's/^SELINUX=.*/SELINUX=enforcing/' /etc/selinux/config\n" +
-			"setfiles -F /etc/selinux/default/contexts/files/file_contexts /\n",
-		vm: &vm{selinux: true},
+		setup:   rootSELinux,
+		vm:      &vm{selinux: true},
 	},
 }
 
