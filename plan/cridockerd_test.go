@@ -2,6 +2,8 @@ package plan
 
 import (
 	"regexp"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/internal/layout"
@@ -37,6 +39,34 @@ func TestCRIDockerdFeatureGate(t *testing.T) {
 		}
 		if got != tt.want {
 			t.Errorf("%+v: the API server's gates are %q", tt, got)
+		}
+	}
+}
+
+// By default, cri-dockerd serves unencrypted exec streams on all interfaces.
+func TestCRIDockerdStreamsOnLoopback(t *testing.T) {
+	unit := ""
+	for _, s := range compile(t, load(t, "cri-dockerd")).Steps {
+		if f, ok := s.Resource.(resource.File); ok && strings.HasSuffix(f.Path, "/"+layout.CRIDockerdUnit) {
+			unit = f.Content
+		}
+	}
+	if !strings.Contains(unit, "--streaming-bind-addr=127.0.0.1") {
+		t.Errorf("the unit is:\n%s", unit)
+	}
+}
+
+// A Docker without docker0 does not link DOCKER-USER into FORWARD after a reboot. A node therefore
+// needs rules in FORWARD itself.
+func TestDockerNodesAcceptPodTrafficInForward(t *testing.T) {
+	steps := compile(t, load(t, "cri-dockerd")).Steps
+	for host, want := range map[string]bool{"worker": true, "side": false} {
+		got := slices.ContainsFunc(steps, func(s Step) bool {
+			rule, ok := s.Resource.(resource.FirewallRule)
+			return ok && s.Host == host && rule.Chain == "FORWARD"
+		})
+		if got != want {
+			t.Errorf("%s has rules in FORWARD: %t, want %t", host, got, want)
 		}
 	}
 }

@@ -58,7 +58,7 @@ func (c *Compiler) network(h inventory.Host) {
 	// reachable.
 	script := c.script(h.Name, layout.NetworkScript, map[string]any{
 		"AddressV6": addressV6, "Metric": resource.RouteMetric, "Rules": rules, "Routes": layout.RoutesFile, "Own": own, "PortMappings": OnCNI(c.Inventory, h), "Proxied": OnProxied(c.Inventory, h),
-		"Bridge": bridge, "Network": c.Inventory.Cluster.PodCIDR.String(), "Tunnels": flannelTunnels(c.Inventory),
+		"Docker": OnDocker(c.Inventory, h), "Bridge": bridge, "Network": c.Inventory.Cluster.PodCIDR.String(), "Tunnels": flannelTunnels(c.Inventory),
 	}, live)
 	inputs := []resource.Input{script, c.unitFile(h.Name, layout.NetworkUnit, nil)}
 	needs := live
@@ -127,16 +127,24 @@ func (c *Compiler) routeTable() *resource.RouteTable {
 // (https://docs.docker.com/engine/network/packet-filtering-firewalls/). On Docker hosts without
 // Kubernetes, the rules accept only traffic between containers. Other clients must use published
 // ports, as usual with Docker.
+//
+// Nodes with Docker get the rules in FORWARD too. They have no docker0, so Docker does not add its
+// jump to DOCKER-USER after a reboot (https://github.com/moby/moby/issues/47622).
 func (c *Compiler) firewallRules(h inventory.Host) []resource.FirewallRule {
-	chain := RuntimeOf(c.Inventory).Forward
+	chains := []string{RuntimeOf(c.Inventory).Forward}
+	if chains[0] == dockerUserChain && h.IsNode() {
+		chains = append(chains, "FORWARD")
+	}
 	var rules []resource.FirewallRule
 	for _, pods := range c.podNetworks() {
-		if chain == dockerUserChain && !h.IsNode() {
-			rules = append(rules, resource.FirewallRule{Table: "filter", Chain: chain, Rule: []string{"-s", pods, "-d", pods, "-j", "ACCEPT"}})
-		} else {
-			rules = append(rules,
-				resource.FirewallRule{Table: "filter", Chain: chain, Rule: []string{"-s", pods, "-j", "ACCEPT"}},
-				resource.FirewallRule{Table: "filter", Chain: chain, Rule: []string{"-d", pods, "-j", "ACCEPT"}})
+		for _, chain := range chains {
+			if chain == dockerUserChain && !h.IsNode() {
+				rules = append(rules, resource.FirewallRule{Table: "filter", Chain: chain, Rule: []string{"-s", pods, "-d", pods, "-j", "ACCEPT"}})
+			} else {
+				rules = append(rules,
+					resource.FirewallRule{Table: "filter", Chain: chain, Rule: []string{"-s", pods, "-j", "ACCEPT"}},
+					resource.FirewallRule{Table: "filter", Chain: chain, Rule: []string{"-d", pods, "-j", "ACCEPT"}})
+			}
 		}
 		rules = append(rules, resource.FirewallRule{Table: "nat", Chain: "POSTROUTING", Rule: []string{"-s", pods, "!", "-d", pods, "-j", "MASQUERADE"}})
 	}

@@ -43,10 +43,16 @@ rule() {
 # rules: CNI plugins are not run again for pods that run. The plugin gets what the
 # runtime has noted of each pod.
 host_ports() {
-	for pod in $(grep -ls '"portMappings":\[{' /var/lib/cni/results/kinstall-*); do
+	for pod in $(grep -ls '"portMappings":\[{' /var/lib/cni/{{if .Docker}}cache/{{end}}results/kinstall-*); do
 		# shellcheck disable=SC2046 # words: ID INTERFACE NAMESPACE
+{{- if .Docker}}
+		set -- $(sed 's/.*"containerId":"\([^"]*\)".*"ifName":"\([^"]*\)".*"sandbox":"\([^"]*\)".*/\1 \2 \3/' "$pod")
+		# NAMESPACE is /proc/PID/ns/net. After a boot, another process may have that PID.
+		if [ "$#" != 3 ] || ! grep -qsF -e "$1" "${3%/ns/net}/cgroup"; then continue; fi
+{{- else}}
 		set -- $(sed 's/.*"containerId":"\([^"]*\)".*"ifName":"\([^"]*\)".*"netns":"\([^"]*\)".*/\1 \2 \3/' "$pod")
 		if [ ! -e "${3:-/}" ]; then continue; fi # it ran before the last boot
+{{- end}}
 		name=$(sed 's/.*"K8S_POD_NAME","\([^"]*\)".*/\1/' "$pod")
 		if said=$(sed 's/.*"capabilityArgs":\(.*\),"result":\(.*\)}$/{"cniVersion":"1.0.0","name":"kinstall","type":"portmap","runtimeConfig":\1,"prevResult":\2}/' "$pod" |
 			CNI_COMMAND=ADD CNI_CONTAINERID=$1 CNI_IFNAME=$2 CNI_NETNS=$3 CNI_PATH=/opt/cni/bin /opt/cni/bin/portmap 2>&1); then
