@@ -48,3 +48,30 @@ func (r *rules) dockerStreaming() {
 			advise("Remove the gate. kinstall then turns it off."))
 	}
 }
+
+var unreadableLogs = newClass(hcl.DiagWarning, "kubectl logs fails with this log driver",
+	"The kubelet reads only the files of Docker's log driver json-file.",
+	"Remove log-driver from the runtime settings of Kubernetes nodes, or set it to \"json-file\".")
+
+// dockerLogDriver warns once for each runtime block that gives a node an unreadable log driver.
+func (r *rules) dockerLogDriver() {
+	if r.inv.Runtime.Kind != RuntimeDocker {
+		return
+	}
+	reported := map[*Runtime]bool{}
+	for _, h := range r.hosts {
+		blocks := []*Runtime{&h.Own.Runtime, &r.inv.Runtime} // in order of precedence
+		if h.pool != nil {
+			blocks = slices.Insert(blocks, 1, &h.pool.Runtime)
+		}
+		i := slices.IndexFunc(blocks, func(rt *Runtime) bool { return rt.Settings["log-driver"] != nil })
+		if !h.IsNode() || i < 0 || reported[blocks[i]] {
+			continue
+		}
+		rt := blocks[i]
+		if driver, ok := rt.Settings["log-driver"].(string); ok && driver != "json-file" && r.good(&rt.Settings) {
+			reported[rt] = true
+			r.report(unreadableLogs.at(r.subject(&rt.Settings, rt, "log-driver"), "Kubernetes nodes would use Docker's log driver %s, but the kubelet reads only \"json-file\".", quote(driver)))
+		}
+	}
+}

@@ -2,6 +2,7 @@ package inventory
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/hcl/v2"
@@ -25,6 +26,32 @@ func TestStreamingWithCRIDockerd(t *testing.T) {
 		warned := slices.ContainsFunc(diags, func(d *hcl.Diagnostic) bool { return d.Summary == brokenStreaming.summary })
 		if gate := inv.APIServerGates()[webSocketsGate]; gate != tc.gate || warned != tc.warned {
 			t.Errorf("got the gate %q and warned = %t, want %+v", gate, warned, tc)
+		}
+	}
+}
+
+func TestExistingClustersKeepCRIDockerd(t *testing.T) {
+	for _, tc := range []struct{ locked, setting, want string }{
+		{"", "", defaultCRIDockerd},
+		{defaultCRIDockerd, "", defaultCRIDockerd},
+		{"0.3.24", "", "0.3.24"},
+		{"0.3.24", `cri_dockerd_version = "0.4.4"`, "0.4.4"},
+	} {
+		lock := Lock{Artifacts: map[string]string{}}
+		if tc.locked != "" {
+			lock.Artifacts["github.com/Mirantis/cri-dockerd/releases/download/v"+tc.locked+"/cri-dockerd-"+tc.locked+".amd64.tgz"] = strings.Repeat("a", 64)
+		}
+		inv, _, diags := Load("/c.hcl", Options{HomeDir: "/home/user", ReadFile: func(file string) ([]byte, error) {
+			if file == "/c.hcl" {
+				return []byte(withVersion("1.37.3", `runtime "docker" { `+tc.setting+` }`)), nil
+			}
+			return FormatLock(lock), nil
+		}})
+		if inv == nil {
+			t.Fatal(render(t, nil, diags))
+		}
+		if got := inv.Hosts[0].Runtime.CRIDockerdVersion; got != tc.want || inv.Runtime.CRIDockerdVersion != tc.want {
+			t.Errorf("%+v: the host gets %s, and the cluster %s", tc, got, inv.Runtime.CRIDockerdVersion)
 		}
 	}
 }

@@ -197,7 +197,8 @@ func referVersions(out *bytes.Buffer) {
 		fmt.Fprintf(out, "| %s | %s | %s | %s to %s | %s | %s | %s |\n", r.minor, r.endOfLife, r.etcd, r.etcdMin, r.etcdMax, r.containerd, r.containerdMin, r.pause)
 	}
 	out.WriteString("\nThe next minor version gets the defaults of the first row. kinstall warns about that version, about pre-releases such as `1.38.0-rc.0`, and about versions past their end of life.\n" +
-		"\nIf the lock file lists a newer minor version of containerd than the default, the cluster keeps that minor version. A cluster without Kubernetes gets the defaults of the first row, and then keeps its minor versions of etcd and containerd.\n")
+		"\nIf the lock file lists a newer minor version of containerd than the default, the cluster keeps that minor version. A cluster without Kubernetes gets the defaults of the first row, and then keeps its minor versions of etcd and containerd.")
+	fmt.Fprintf(out, " If the lock file lists cri-dockerd %s, the default is %s.\n", MinorOf(previousCRIDockerd), previousCRIDockerd)
 	fmt.Fprintf(out, "\nDefaults for all Kubernetes versions: runc %s, cri-dockerd %s, CNI plugins %s, CoreDNS %s, flannel %s, kube-router %s.\n\n",
 		defaultRunc, defaultCRIDockerd, defaultCNI, defaultCoreDNS, defaultFlannel, defaultKubeRouter)
 }

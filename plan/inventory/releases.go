@@ -9,12 +9,15 @@ import (
 // Default versions that are the same for all Kubernetes minor versions.
 const (
 	defaultRunc       = "1.5.4"
-	defaultCRIDockerd = "0.3.24"
+	defaultCRIDockerd = "0.4.4"
 	defaultCNI        = "1.9.1"
 	defaultCoreDNS    = "1.15.0"
 	defaultFlannel    = "0.28.11"
 	defaultKubeRouter = "2.11.1"
 )
+
+// previousCRIDockerd is the default version for a cluster whose lock file lists this minor version.
+const previousCRIDockerd = "0.3.24"
 
 // release holds the support period and the component versions of one supported Kubernetes minor
 // version.

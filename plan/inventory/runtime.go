@@ -123,6 +123,9 @@ func (d *decoder) completeRuntime(inv *Inventory) {
 	if rt.Kind == RuntimeDocker && !d.isSet(&rt.Version) && !d.isSet(&rt.Package) {
 		rt.Package = "docker.io"
 	}
+	if rt.Kind == RuntimeDocker && !d.isSet(&rt.CRIDockerdVersion) && d.locked.pins("Mirantis/cri-dockerd", MinorOf(previousCRIDockerd)) {
+		rt.CRIDockerdVersion = previousCRIDockerd
+	}
 }
 
 // cgroupDriver returns runtime.cgroup_driver if it is set, otherwise the kubelet's cgroupDriver
@@ -154,6 +157,7 @@ func (r *rules) runtime() {
 			advise("Choose Docker Engine %s or newer.", rt.DockerNeeded()))
 	}
 	r.dockerStreaming()
+	r.dockerLogDriver()
 	r.oneCgroupDriver()
 	for _, said := range r.runtimesSaid() {
 		r.proxy(said)

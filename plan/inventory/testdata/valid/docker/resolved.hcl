@@ -35,7 +35,7 @@ network "routes" {
 
 runtime "docker" {
   package             = "docker-ce"
-  cri_dockerd_version = "0.3.24"
+  cri_dockerd_version = "0.4.4"
   cni_version         = "1.9.1"
   sandbox_image       = "registry.k8s.io/pause:3.10.2"
   cgroup_driver       = "systemd"

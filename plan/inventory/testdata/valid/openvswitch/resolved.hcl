@@ -39,7 +39,7 @@ network "openvswitch" {
 
 runtime "docker" {
   package             = "docker.io"
-  cri_dockerd_version = "0.3.24"
+  cri_dockerd_version = "0.4.4"
   cni_version         = "1.9.1"
   sandbox_image       = "registry.k8s.io/pause:3.10.2"
   cgroup_driver       = "systemd"
