@@ -53,7 +53,7 @@ new connection to it.`,
   kinstall apply lab.hcl -forget huashan        remove a permanently lost host
   kinstall apply lab.hcl -lock-timeout 10m      wait for another apply to finish
   kinstall apply lab.hcl -yes -json > log.json  log one JSON event per line`,
-		Flags:  joined(applyFlags(), hostFlags(), secretFlags(), outputFlags(), inventoryFlags()),
+		Flags:  joined(applyFlags(), []cli.Flag{kubeconfigFlag()}, hostFlags(), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.apply,
 	}
 }
@@ -94,6 +94,9 @@ func (a *app) apply(c *cli.Context) error {
 		return err
 	}
 	defer s.close()
+	if err := checkKubeconfigFlag(c, s.delta.Plan.Inventory); err != nil {
+		return err
+	}
 	if err := a.showBeforeApply(c, approved, s); err != nil {
 		return err
 	}
@@ -113,6 +116,9 @@ func (a *app) apply(c *cli.Context) error {
 		} else if err == nil {
 			err = a.print(skippedHostsText(s.delta))
 		}
+		if err == nil {
+			err = a.saveKubeconfig(c, s)
+		}
 		return cmp.Or(err, blockedAddons(s.delta))
 	}
 	if !c.Bool("yes") && approved == nil {
@@ -121,7 +127,10 @@ func (a *app) apply(c *cli.Context) error {
 		}
 	}
 	report, err := a.executePlan(c, s)
-	return cmp.Or(a.reportResult(c, file, approved, s.delta, report, err), blockedAddons(s.delta))
+	if err = a.reportResult(c, file, approved, s.delta, report, err); err == nil {
+		err = a.saveKubeconfig(c, s)
+	}
+	return cmp.Or(err, blockedAddons(s.delta))
 }
 
 // showBeforeApply prints the changes that apply is about to make. If the user passed a saved plan,

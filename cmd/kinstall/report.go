@@ -31,7 +31,7 @@ func (a *app) printReport(c *cli.Context, file string, approved *approvedPlan, d
 	if report.Count(provision.Failed) == 0 && !report.Interrupted {
 		fmt.Fprintln(a.out, paint("1", reportTitle(c.Command.Name)+" complete: "+summarizeSteps(report)+"."))
 		fmt.Fprint(a.out, skippedHostsText(delta))
-		if delta.Plan.Inventory.Kubernetes() && c.Command.Name == "apply" {
+		if delta.Plan.Inventory.Kubernetes() && c.Command.Name == "apply" && c.String("kubeconfig") == "" {
 			fmt.Fprintf(a.out, "To use the cluster: kinstall kubeconfig %s -out kubeconfig\n", file)
 		}
 		return

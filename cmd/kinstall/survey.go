@@ -167,6 +167,8 @@ type survey struct {
 	fleet   connectedFleet
 	sources []saved.Source // the inputs of the plan
 	close   func()         // releases the locks and closes the connections
+
+	passphrase passphrase // the passphrase of the CA keys; prompts at most once
 }
 
 // The survey method computes the pending changes: it loads and compiles the inventory, reads the
@@ -202,17 +204,18 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 	if err != nil {
 		return nil, err
 	}
+	secret := askOnce(a.passphrase(c))
 	done := a.status("Compiling the plan …")
 	var prepared *prepared
 	var diags hcl.Diagnostics
 	if r.whole {
-		prepared, err = a.backend.prepareReset(inv, r.how(), a.passphrase(c))
+		prepared, err = a.backend.prepareReset(inv, r.how(), secret)
 	} else {
 		advance := ""
 		if r.advance {
 			advance = r.rotate
 		}
-		prepared, diags, err = a.backend.prepare(ctx, remaining, l.lock, a.passphrase(c), advance)
+		prepared, diags, err = a.backend.prepare(ctx, remaining, l.lock, secret, advance)
 	}
 	done()
 	if err != nil {
@@ -246,7 +249,7 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 	}
 	hosts, leave := a.connect(c, prepared, become, snapshots)
 	release := func() {}
-	s := &survey{fleet: hosts, sources: slices.Concat(l.sources, variables(r, a.environ), prepared.sources), close: func() { release(); leave() }}
+	s := &survey{fleet: hosts, passphrase: secret, sources: slices.Concat(l.sources, variables(r, a.environ), prepared.sources), close: func() { release(); leave() }}
 	fail := func(err error) (*survey, error) {
 		s.close()
 		return nil, err
