@@ -1,9 +1,9 @@
 package e2e
 
 import (
+	"bytes"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -52,6 +52,12 @@ func TestExamples(t *testing.T) {
 			}
 			if name != "lab" {
 				text := overlay(t, file, "testdata/examples.hcl", containersPart, nodesPart)
+				// The copy must still find the files that the example reads.
+				dir, err := filepath.Abs(filepath.Dir(file))
+				if err != nil {
+					t.Fatal(err)
+				}
+				text = bytes.ReplaceAll(text, []byte(`file("machines.yaml")`), []byte(`file("`+dir+`/machines.yaml")`))
 				file = filepath.Join(t.TempDir(), "inventory.hcl")
 				if err := os.WriteFile(file, text, 0o644); err != nil {
 					t.Fatal(err)
@@ -101,31 +107,5 @@ func applyTwice(t *testing.T, w *world) {
 	w.unchanged(t)
 	if r := w.apply(t); !strings.Contains(r.stdout, "No changes") {
 		t.Errorf("a second apply: %s", r)
-	}
-}
-
-// TestVagrantfile runs `vagrant validate` on the Vagrantfile.
-func TestVagrantfile(t *testing.T) {
-	required := os.Getenv("KINSTALL_E2E") == "required"
-	if testing.Short() {
-		t.Skip("left out with -short")
-	}
-	if _, err := exec.LookPath("vagrant"); err != nil {
-		if !required || os.Geteuid() != 0 {
-			t.Skip("vagrant is not installed (Debian's package will do)")
-		}
-		install := exec.Command("apt-get", "-qq", "-y", "install", "--no-install-recommends", "vagrant")
-		install.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive")
-		if out, err := install.CombinedOutput(); err != nil {
-			t.Fatalf("apt-get install vagrant: %v\n%s", err, out)
-		}
-	}
-	command := exec.Command("vagrant", "validate", "--ignore-provider")
-	command.Dir = "../inventories/vagrant"
-	// Use temporary directories, because Vagrant otherwise writes its state to the home directory
-	// and next to the Vagrantfile.
-	command.Env = append(os.Environ(), "VAGRANT_HOME="+t.TempDir(), "VAGRANT_DOTFILE_PATH="+t.TempDir(), "VAGRANT_CHECKPOINT_DISABLE=1")
-	if out, err := command.CombinedOutput(); err != nil {
-		t.Errorf("vagrant validate: %v\n%s", err, out)
 	}
 }

@@ -26,10 +26,10 @@ const (
 	vmShutdownTimeout = 3 * time.Minute
 )
 
-// quickEmulation holds kernel parameters that make emulation faster. With random addresses, QEMU
+// QuickEmulation holds kernel parameters that make emulation faster. With random addresses, QEMU
 // translates a program's code again for every process. With any clock but the TSC, reading the time
 // is a system call.
-const quickEmulation = "norandmaps clocksource=tsc tsc=reliable mitigations=off init_on_alloc=0 " +
+const QuickEmulation = "norandmaps clocksource=tsc tsc=reliable mitigations=off init_on_alloc=0 " +
 	"randomize_kstack_offset=off nowatchdog cryptomgr.notests systemd.condition_needs_update=0"
 
 // vmPackages lists the host commands that only virtual machines need.
@@ -99,7 +99,7 @@ func (v vm) command(lab string, s machineState, dir string, kvm bool) []string {
 	if kvm {
 		processor = []string{"-accel", "kvm", "-cpu", "host"}
 	}
-	kernel := "root=/dev/vda1 ro console=ttyS0 net.ifnames=0 quiet systemd.ssh_auto=no " + quickEmulation
+	kernel := "root=/dev/vda1 ro console=ttyS0 net.ifnames=0 quiet systemd.ssh_auto=no " + QuickEmulation
 	if v.selinux {
 		kernel += " security=selinux"
 	}
