@@ -26,7 +26,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// The platform of everything in the mirror.
+// The platform on which the builder runs, and for which it builds by default.
 const (
 	goos   = "linux"
 	goarch = "amd64"
@@ -83,6 +83,15 @@ func (b *Builder) BuildKubernetes(ctx context.Context, version string) (Mirror, 
 		return Mirror{}, err
 	}
 	return b.fill(ctx, []piece{kubernetesPiece(v)})
+}
+
+// BuildArm64Worker adds the components of an arm64 worker to the mirror. The returned Mirror lists
+// only these files. The build requires qemu-aarch64-static.
+func (b *Builder) BuildArm64Worker(ctx context.Context) (Mirror, error) {
+	if err := b.Versions.validate(); err != nil {
+		return Mirror{}, err
+	}
+	return b.fill(ctx, workerPieces(b.Versions, arm64))
 }
 
 // BuildFlannel adds flanneld and its image to the mirror. The returned Mirror lists only these

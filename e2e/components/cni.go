@@ -8,11 +8,12 @@ import (
 
 // cniPiece returns the build definition for the release archive of the CNI plugins, as published on
 // GitHub. The archive has all the plugins that run on Linux.
-func cniPiece(v Versions) piece {
+func cniPiece(v Versions, t target) piece {
 	const module = "github.com/containernetworking/plugins"
 	version := "v" + v.CNI
-	archive := module + "/releases/download/" + version + "/cni-plugins-" + goos + "-" + goarch + "-" + version + ".tgz"
+	archive := module + "/releases/download/" + version + "/cni-plugins-" + goos + "-" + t.arch() + "-" + version + ".tgz"
 	build := goModule{
+		Target:  t,
 		Require: []moduleVersion{{module, version}},
 		X:       map[string]string{module + "/pkg/utils/buildversion.BuildVersion": version},
 	}
@@ -25,7 +26,7 @@ func cniPiece(v Versions) piece {
 		build.Programs = append(build.Programs, module+"/plugins/"+p)
 	}
 	return piece{
-		name: "cni", version: v.CNI, recipe: build,
+		name: t.qualify("cni"), version: v.CNI, recipe: build,
 		files: []File{{Path: archive, Checksum: archive + ".sha256"}},
 		build: func(ctx context.Context, w *workshop) error {
 			bin, err := build.build(ctx, w)

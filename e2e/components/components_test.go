@@ -75,6 +75,27 @@ func TestFillBuildsOnceAndOnlyWhatChanged(t *testing.T) {
 	}
 }
 
+// runc has one checksum list for all architectures, but each architecture is a piece of its own.
+func TestPiecesShareAChecksumList(t *testing.T) {
+	b := &Builder{CacheDir: t.TempDir()}
+	var all Mirror
+	for _, name := range []string{"amd64", "arm64", "amd64"} {
+		m, err := b.fill(t.Context(), []piece{{
+			name: name, version: "1", files: []File{{Path: "host/" + name, Checksum: "host/SHA256SUMS"}},
+			build: func(_ context.Context, w *workshop) error {
+				return os.WriteFile(w.file("host/"+name), []byte(name), 0o755)
+			},
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = Mirror{Dir: m.Dir, Files: append(all.Files, m.Files...)}
+		if err := all.Check(); err != nil {
+			t.Errorf("after %s: %v", name, err)
+		}
+	}
+}
+
 func TestFillRepairs(t *testing.T) {
 	for name, tc := range map[string]struct {
 		damage     func(t *testing.T, m Mirror)
@@ -333,7 +354,7 @@ func TestCheckNamesEveryBadFile(t *testing.T) {
 func TestLayout(t *testing.T) {
 	var got []string
 	pieces := append(clusterPieces(Default()), flannelPiece(Default()), kubeRouterPiece(Default(), &debian{}), dockerPiece(Default(), &debian{}), conformancePiece(Default()))
-	for _, p := range append(pieces, addonPieces()...) {
+	for _, p := range slices.Concat(pieces, addonPieces(), workerPieces(Default(), arm64)) {
 		for _, f := range p.files {
 			got = append(got, f.Path, f.Checksum)
 		}

@@ -7,13 +7,14 @@ import (
 
 // containerdPiece returns the build definition for containerd's release archive, as published on
 // GitHub.
-func containerdPiece(v Versions) piece {
+func containerdPiece(v Versions, t target) piece {
 	const path = "github.com/containerd/containerd/v2"
 	version := "v" + v.Containerd
 	archive := "github.com/containerd/containerd/releases/download/" + version +
-		"/containerd-" + v.Containerd + "-" + goos + "-" + goarch + ".tar.gz"
+		"/containerd-" + v.Containerd + "-" + goos + "-" + t.arch() + ".tar.gz"
 	programs := []string{"containerd", "containerd-shim-runc-v2", "ctr"}
 	module := goModule{
+		Target:  t,
 		Require: []moduleVersion{{path, version}},
 		X:       map[string]string{path + "/version.Version": version},
 	}
@@ -21,7 +22,7 @@ func containerdPiece(v Versions) piece {
 		module.Programs = append(module.Programs, path+"/cmd/"+p)
 	}
 	return piece{
-		name: "containerd", version: v.Containerd, recipe: module,
+		name: t.qualify("containerd"), version: v.Containerd, recipe: module,
 		files: []File{{Path: archive, Checksum: archive + ".sha256sum"}},
 		build: func(ctx context.Context, w *workshop) error {
 			bin, err := module.build(ctx, w)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -18,11 +19,16 @@ type debian struct {
 // unpack downloads and extracts the version of a package that apt would install. It returns the
 // directory with the extracted files, and the package's version.
 func (d *debian) unpack(ctx context.Context, w *workshop, name string) (dir, version string, err error) {
+	return d.unpackFor(ctx, w, native, name)
+}
+
+// unpackFor is like unpack, but takes the package of the target's architecture.
+func (d *debian) unpackFor(ctx context.Context, w *workshop, t target, name string) (dir, version string, err error) {
 	packages, err := w.mkdir("package")
 	if err != nil {
 		return "", "", err
 	}
-	if err := d.download(ctx, w, packages, name); err != nil {
+	if err := d.download(ctx, w, t, packages, name); err != nil {
 		return "", "", err
 	}
 	// The file name includes the version and the architecture.
@@ -48,15 +54,25 @@ func (d *debian) unpack(ctx context.Context, w *workshop, name string) (dir, ver
 
 // download fetches the package file. If that fails, it updates the package index, which may be
 // missing or outdated, and retries.
-func (d *debian) download(ctx context.Context, w *workshop, dir, name string) error {
+func (d *debian) download(ctx context.Context, w *workshop, t target, dir, name string) error {
 	d.updating.Lock()
 	defer d.updating.Unlock()
-	get := command{dir: dir, argv: []string{"apt-get", "--quiet", "download", name}}
+	apt := []string{"apt-get", "--quiet"}
+	if t != native {
+		// Use a temporary package index, so that this machine's apt and dpkg stay unchanged.
+		if _, err := w.mkdir("apt/partial"); err != nil {
+			return err
+		}
+		state := filepath.Join(w.dir, "apt")
+		apt = append(apt, "-oAPT::Architecture="+t.arch(), "-oAPT::Architectures="+t.arch(),
+			"-oDir::State::Lists="+state, "-oDir::State::Status=/dev/null", "-oDir::Cache="+state)
+	}
+	get := command{dir: dir, argv: slices.Concat(apt, []string{"download", name})}
 	_, first := w.run(ctx, get)
 	if first == nil || ctx.Err() != nil {
 		return first
 	}
-	if _, err := w.run(ctx, command{dir: dir, argv: []string{"apt-get", "--quiet", "update"}}); err != nil {
+	if _, err := w.run(ctx, command{dir: dir, argv: append(apt, "update")}); err != nil {
 		return errors.Join(first, err)
 	}
 	_, err := w.run(ctx, get)

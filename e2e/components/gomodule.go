@@ -28,6 +28,7 @@ type goModule struct {
 	Names    map[string]string // maps an import path to a binary name that replaces the default name
 	X        map[string]string // string variables set by the linker
 	CGO      bool              // whether to enable cgo; the binary is still linked statically
+	Target   target            `json:",omitempty"`
 }
 
 type moduleVersion struct {
@@ -49,8 +50,15 @@ const ownModule = "kinstall.example/program"
 // needs a newer version.
 const goLanguage = "1.26.0"
 
-// noDebugInfo makes the compiler skip the debug information, which the linker would strip anyway.
-const noDebugInfo = "-gcflags=all=-dwarf=false"
+// gcflags makes the compiler skip the debug information, which the linker would strip anyway. A cross
+// build also skips inlining: no benchmark runs its programs, so a short build matters more.
+func (m goModule) gcflags() string {
+	const noDebugInfo = "-gcflags=all=-dwarf=false"
+	if m.Target != native {
+		return noDebugInfo + " -l"
+	}
+	return noDebugInfo
+}
 
 func (m goModule) goMod() string {
 	var b strings.Builder
@@ -84,12 +92,12 @@ func (m goModule) build(ctx context.Context, w *workshop) (string, error) {
 		}
 		programs = append(slices.Clone(programs), ownModule)
 	}
-	argv := []string{"go", "build", "-trimpath", noDebugInfo, "-ldflags", m.ldflags(), "-o", bin + "/"}
+	argv := []string{"go", "build", "-trimpath", m.gcflags(), "-ldflags", m.ldflags(), "-o", bin + "/"}
 	if _, err := w.run(ctx, command{dir: dir, env: m.env(), argv: append(argv, programs...)}); err != nil {
 		return "", err
 	}
 	if m.Tests != "" {
-		argv := []string{"go", "test", "-c", "-vet=off", noDebugInfo, "-trimpath", "-ldflags", m.ldflags(), "-o", bin + "/", m.Tests}
+		argv := []string{"go", "test", "-c", "-vet=off", m.gcflags(), "-trimpath", "-ldflags", m.ldflags(), "-o", bin + "/", m.Tests}
 		if _, err := w.run(ctx, command{dir: dir, env: m.env(), argv: argv}); err != nil {
 			return "", err
 		}
@@ -112,7 +120,7 @@ func (m goModule) env() []string {
 		cgo = "1"
 	}
 	// With a higher GOGC, the compiler spends less time on garbage collection.
-	return append(moduleEnv(), "GOGC=400", "CGO_ENABLED="+cgo, "GOOS="+goos, "GOARCH="+goarch)
+	return append(moduleEnv(), "GOGC=400", "CGO_ENABLED="+cgo, "GOOS="+goos, "GOARCH="+m.Target.arch())
 }
 
 func moduleEnv() []string {

@@ -17,6 +17,7 @@ import (
 // image is a container image of one layer.
 type image struct {
 	tag    string // the full image name: registry, repository and tag
+	target target
 	config v1.Config
 	layer  []entry
 }
@@ -70,7 +71,7 @@ func (i image) write(path string) (err error) {
 		return fmt.Errorf("image %s: %w", i.tag, err)
 	}
 	config = config.DeepCopy()
-	config.OS, config.Architecture = goos, goarch
+	config.OS, config.Architecture = goos, i.target.arch()
 	config.Created = v1.Time{Time: timestamp()}
 	config.Config = i.config
 	for n := range config.History {

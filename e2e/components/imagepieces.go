@@ -22,12 +22,12 @@ func imageFile(tag string) File {
 }
 
 // pausePiece returns the build definition for the pod sandbox image.
-func pausePiece(v Versions) piece {
+func pausePiece(v Versions, t target) piece {
 	tag := "registry.k8s.io/pause:" + v.Pause
-	module := goModule{Main: images.Pause()}
+	module := goModule{Main: images.Pause(), Target: t}
 	return piece{
-		name: "pause", version: v.Pause, recipe: module,
-		files: []File{imageFile(tag)},
+		name: t.qualify("pause"), version: v.Pause, recipe: module,
+		files: []File{t.imageFile(tag)},
 		build: func(ctx context.Context, w *workshop) error {
 			bin, err := module.build(ctx, w)
 			if err != nil {
@@ -35,21 +35,22 @@ func pausePiece(v Versions) piece {
 			}
 			img := binaryImage(tag, "/", "pause", filepath.Join(bin, programName(ownModule)))
 			img.config.User = "65535:65535"
-			return img.write(w.file(imageFile(tag).Path))
+			return t.writeImage(w, img)
 		},
 	}
 }
 
 // coreDNSPiece builds a CoreDNS image with the plugins that a cluster needs.
-func coreDNSPiece(v Versions) piece {
+func coreDNSPiece(v Versions, t target) piece {
 	tag := "registry.k8s.io/coredns/coredns:v" + v.CoreDNS
 	module := goModule{
 		Require: []moduleVersion{{"github.com/coredns/coredns", "v" + v.CoreDNS}},
 		Main:    images.CoreDNS(),
+		Target:  t,
 	}
 	return piece{
-		name: "coredns", version: v.CoreDNS, recipe: module,
-		files: []File{imageFile(tag)},
+		name: t.qualify("coredns"), version: v.CoreDNS, recipe: module,
+		files: []File{t.imageFile(tag)},
 		build: func(ctx context.Context, w *workshop) error {
 			bin, err := module.build(ctx, w)
 			if err != nil {
@@ -57,7 +58,7 @@ func coreDNSPiece(v Versions) piece {
 			}
 			img := binaryImage(tag, "/", "coredns", filepath.Join(bin, programName(ownModule)))
 			img.config.ExposedPorts = map[string]struct{}{"53/tcp": {}, "53/udp": {}}
-			return img.write(w.file(imageFile(tag).Path))
+			return t.writeImage(w, img)
 		},
 	}
 }
@@ -69,18 +70,18 @@ func coreDNSPiece(v Versions) piece {
 const Toolbox = "kinstall.example/toolbox:1"
 
 // toolboxPiece returns the build definition for the Toolbox image.
-func toolboxPiece(packages *debian) piece {
-	programs := map[string]goModule{"fetch": {Main: images.Fetch()}, "stream": {Main: images.Stream()}}
+func toolboxPiece(t target, packages *debian) piece {
+	programs := map[string]goModule{"fetch": {Main: images.Fetch(), Target: t}, "stream": {Main: images.Stream(), Target: t}}
 	return piece{
-		name: "toolbox", version: "1", recipe: programs,
-		files: []File{imageFile(Toolbox)},
+		name: t.qualify("toolbox"), version: "1", recipe: programs,
+		files: []File{t.imageFile(Toolbox)},
 		build: func(ctx context.Context, w *workshop) error {
-			dir, _, err := packages.unpack(ctx, w, "busybox-static")
+			dir, _, err := packages.unpackFor(ctx, w, t, "busybox-static")
 			if err != nil {
 				return err
 			}
 			busybox := filepath.Join(dir, "bin", "busybox")
-			applets, err := w.run(ctx, command{dir: dir, argv: []string{busybox, "--list"}})
+			applets, err := w.run(ctx, command{dir: dir, argv: t.argv(busybox, "--list")})
 			if err != nil {
 				return fmt.Errorf("list busybox's applets: %w", err)
 			}
@@ -95,7 +96,7 @@ func toolboxPiece(packages *debian) piece {
 					return err
 				}
 			}
-			return toolboxImage(busybox, built, strings.Fields(string(applets))).write(w.file(imageFile(Toolbox).Path))
+			return t.writeImage(w, toolboxImage(busybox, built, strings.Fields(string(applets))))
 		},
 	}
 }

@@ -11,11 +11,16 @@ import (
 // kubernetesPiece builds the node binaries and the control-plane images, in the layout of
 // dl.k8s.io.
 func kubernetesPiece(v Versions) piece {
-	binaries := []string{"kubeadm", "kubectl", "kubelet", "kube-proxy"}
-	images := []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler"}
+	return kubernetesPrograms(v, native,
+		[]string{"kubeadm", "kubectl", "kubelet", "kube-proxy"},
+		[]string{"kube-apiserver", "kube-controller-manager", "kube-scheduler"})
+}
 
+// kubernetesPrograms builds some Kubernetes components as binaries, and others as images.
+func kubernetesPrograms(v Versions, t target, binaries, images []string) piece {
 	version := "v" + v.Kubernetes
 	module := goModule{
+		Target:  t,
 		Require: []moduleVersion{{"k8s.io/kubernetes", version}},
 		X:       kubernetesVersionVariables(v.Kubernetes),
 	}
@@ -24,7 +29,7 @@ func kubernetesPiece(v Versions) piece {
 	}
 
 	var files []File
-	folder := "dl.k8s.io/release/" + version + "/bin/" + goos + "/" + goarch + "/"
+	folder := "dl.k8s.io/release/" + version + "/bin/" + goos + "/" + t.arch() + "/"
 	add := func(name string) {
 		files = append(files, File{Path: folder + name, Checksum: folder + name + ".sha256", bare: true})
 	}
@@ -36,12 +41,14 @@ func kubernetesPiece(v Versions) piece {
 	}
 	// In the official archives, the repository name includes the architecture.
 	imageOf := func(program, bin string) image {
-		return binaryImage("registry.k8s.io/"+program+"-"+goarch+":"+version,
+		img := binaryImage("registry.k8s.io/"+program+"-"+t.arch()+":"+version,
 			"/usr/local/bin/", program, filepath.Join(bin, program))
+		img.target = t
+		return img
 	}
 
 	return piece{
-		name: "kubernetes", version: v.Kubernetes, files: files, recipe: module,
+		name: t.qualify("kubernetes"), version: v.Kubernetes, files: files, recipe: module,
 		build: func(ctx context.Context, w *workshop) error {
 			staged, err := stagedModules(ctx, w, module.Require[0], stagedVersion(v.Kubernetes))
 			if err != nil {

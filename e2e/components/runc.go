@@ -10,14 +10,14 @@ import (
 // runcPiece takes runc from Debian's package, which has seccomp support. A runc built from its Go
 // module alone has no seccomp support and fails to start pods. Unlike the official binary, Debian's
 // runc is linked dynamically. Hosts therefore need libseccomp2, which every Debian system has.
-func runcPiece(v Versions, packages *debian) piece {
+func runcPiece(v Versions, t target, packages *debian) piece {
 	folder := "github.com/opencontainers/runc/releases/download/v" + v.Runc + "/"
-	program := folder + "runc." + goarch
+	program := folder + "runc." + t.arch()
 	return piece{
-		name: "runc", version: v.Runc,
+		name: t.qualify("runc"), version: v.Runc,
 		files: []File{{Path: program, Checksum: folder + "runc.sha256sum"}},
 		build: func(ctx context.Context, w *workshop) error {
-			dir, version, err := packages.unpack(ctx, w, "runc")
+			dir, version, err := packages.unpackFor(ctx, w, t, "runc")
 			if err != nil {
 				return err
 			}

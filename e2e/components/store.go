@@ -8,8 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -276,7 +279,7 @@ func seal(key, dir string, files []File) (stamp, error) {
 }
 
 // publish links the files of a cached piece into the mirror. It skips files that are already
-// linked.
+// linked. Checksum lists are merged instead, because two architectures can share one list.
 func (s *store) publish(p piece) error {
 	st, err := s.stamp(p)
 	if err != nil {
@@ -284,11 +287,43 @@ func (s *store) publish(p piece) error {
 	}
 	for name := range st.Files {
 		from := filepath.Join(s.piece(p), "files", filepath.FromSlash(name))
-		if err := link(from, filepath.Join(s.mirror(), filepath.FromSlash(name)), s.tmp()); err != nil {
+		place := link
+		if slices.ContainsFunc(p.files, func(f File) bool { return f.Checksum == name && !f.bare }) {
+			place = mergeChecksums
+		}
+		if err := place(from, filepath.Join(s.mirror(), filepath.FromSlash(name)), s.tmp()); err != nil {
 			return fmt.Errorf("components: mirror %s: %w", name, err)
 		}
 	}
 	return nil
+}
+
+// mergeChecksums atomically adds the lines of the checksum list "from" to the list "to". They replace
+// older lines for the same files.
+func mergeChecksums(from, to, tmp string) error {
+	old, err := os.ReadFile(to)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	added, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
+	lines := map[string]string{}
+	for line := range strings.Lines(string(old) + "\n" + string(added)) {
+		if fields := strings.Fields(line); len(fields) == 2 {
+			lines[fields[1]] = line
+		}
+	}
+	merged := strings.Join(slices.Sorted(maps.Values(lines)), "")
+	if merged == string(old) {
+		return nil
+	}
+	aside := filepath.Join(tmp, "checksums")
+	if err := errors.Join(os.MkdirAll(tmp, 0o755), os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(aside, []byte(merged), 0o644)); err != nil {
+		return err
+	}
+	return os.Rename(aside, to)
 }
 
 // link atomically creates or replaces the file "to" as a hard link to the file "from".
