@@ -382,11 +382,16 @@ func (l *Lab) shutDown(ctx context.Context, machine string) {
 		return
 	}
 	limit := shutdownTimeout
-	if l.vmOf(machine) != nil {
+	vm := l.vmOf(machine)
+	if vm != nil {
 		limit = vmShutdownTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+	if vm != nil && vm.arm64 {
+		// Its kernel has no driver for QEMU's power button. The shutdown may break the connection.
+		_ = l.SSH(ctx, machine, "systemctl poweroff").Run()
+	}
 	if poll(ctx, 20*time.Millisecond, func() bool { return !p.alive() }) != nil {
 		l.progress("%s: did not shut down in time, powering it off", machine)
 	}

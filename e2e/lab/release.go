@@ -68,6 +68,13 @@ var releases = map[string]release{
 		setup:   rootSELinux,
 		vm:      &vm{selinux: true},
 	},
+	// This release is always emulated, so it has only the packages of a worker.
+	"trixie-vm-arm64": {
+		suite:   "trixie",
+		offline: []string{"ipset", "ipvsadm"},
+		prepare: "PACKAGES=\n" + rootVM,
+		vm:      &vm{arm64: true},
+	},
 }
 
 var (

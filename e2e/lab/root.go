@@ -25,6 +25,9 @@ var rootSetup string
 //go:embed lab-machine.service
 var machineUnit string
 
+//go:embed emulate-arm64.sh
+var emulateArm64 string
+
 // recipe holds all inputs for building the shared root file system. The name of the file system's
 // directory includes a digest of the recipe, so any change to the recipe causes a new build.
 type recipe struct {
@@ -42,9 +45,13 @@ func recipeOf(name string) recipe {
 		"iproute2", "iptables", "iputils-arping", "iputils-ping", "kmod", "libseccomp2", "nftables",
 		"openssh-server", "procps", "socat", "sudo", "systemd-sysv", "util-linux",
 	}
+	arch := runtime.GOARCH
+	if release.vm != nil && release.vm.arm64 {
+		arch = "arm64"
+	}
 	return recipe{
 		Suite:      release.suite,
-		Arch:       runtime.GOARCH,
+		Arch:       arch,
 		Installed:  slices.DeleteFunc(slices.Concat(installed, release.installed), func(name string) bool { return slices.Contains(release.offline, name) }),
 		Offline:    release.offline,
 		Repository: "/var/cache/kinstall-debs",
@@ -73,6 +80,9 @@ func (l *Lab) RootDir(ctx context.Context, release string) (string, error) {
 	packages := hostPackages
 	if r.vm != nil {
 		packages = slices.Concat(packages, vmPackages)
+		if r.vm.arm64 {
+			packages = append(packages, arm64Packages...)
+		}
 	}
 	if err := installHostPackages(ctx, packages, l.progress); err != nil {
 		return "", err
@@ -115,7 +125,11 @@ func buildRoot(ctx context.Context, r recipe, cache, mirror string, progress fun
 	// debootstrap mounts /proc in the target and starts many processes. Private namespaces ensure
 	// that the mount and the processes end with this build.
 	private := []string{"--mount", "--propagation", "private", "--pid", "--fork", "--kill-child", "--mount-proc"}
-	bootstrap := append(private, "debootstrap", "--variant=minbase", "--include="+strings.Join(r.Installed, ","), r.Suite, partial)
+	if r.Arch != runtime.GOARCH {
+		progress("this build runs %s programs under emulation, and takes about ten minutes", r.Arch)
+		private = slices.Clip(append(private, "/bin/sh", "-c", emulateArm64, "emulate"))
+	}
+	bootstrap := append(private, "debootstrap", "--arch="+r.Arch, "--variant=minbase", "--include="+strings.Join(r.Installed, ","), r.Suite, partial)
 	if mirror != "" {
 		bootstrap = append(bootstrap, mirror)
 	}

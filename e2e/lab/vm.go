@@ -39,9 +39,16 @@ var vmPackages = []hostPackage{
 	{"sfdisk", "fdisk"},
 }
 
+// arm64Packages lists the further host commands that arm64 machines need.
+var arm64Packages = []hostPackage{
+	{"qemu-aarch64-static", "qemu-user-static"},
+	{"qemu-system-aarch64", "qemu-system-arm"},
+}
+
 // vm holds the settings of a release that boots its own kernel in QEMU.
 type vm struct {
 	selinux bool // boot with SELinux enforcing, instead of AppArmor
+	arm64   bool // emulate an arm64 machine
 }
 
 // vm returns the machine's QEMU settings, or nil if the machine is a container.
@@ -103,7 +110,14 @@ func (v vm) command(lab string, s machineState, dir string, kvm bool) []string {
 	if v.selinux {
 		kernel += " security=selinux"
 	}
-	args := append(append([]string{"qemu-system-x86_64"}, processor...),
+	args := append([]string{"qemu-system-x86_64"}, processor...)
+	if v.arm64 {
+		// Later processor models have pointer authentication, which is very slow to emulate. Page
+		// table isolation is slow too, and mitigations=off does not disable it here.
+		args = []string{"qemu-system-aarch64", "-machine", "virt", "-accel", "tcg,thread=multi,tb-size=1024", "-cpu", "cortex-a72"}
+		kernel = strings.Replace(kernel, "ttyS0", "ttyAMA0", 1) + " kpti=0"
+	}
+	args = append(args,
 		"-nodefaults", "-no-user-config", "-display", "none", "-monitor", "stdio", "-smp", "2", "-m", "4096",
 		"-chardev", "file,id=console,append=on,path="+filepath.Join(dir, "console.log"), "-serial", "chardev:console",
 		"-kernel", filepath.Join(s.Root, "vmlinuz"), "-initrd", filepath.Join(s.Root, "initrd.img"), "-append", kernel,
