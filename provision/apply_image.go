@@ -146,7 +146,7 @@ func (t *task) runImport(ctx context.Context, script string) (fact.Record, error
 	if digest := strings.TrimSpace(printed); strings.HasPrefix(digest, "sha256:") {
 		record.Content = digest
 	}
-	return record, err
+	return record, explainImport(err, t.machine.Host.Arch())
 }
 
 func removeImage(ctx context.Context, t *task, o resource.Orphan) error {
