@@ -129,7 +129,7 @@ test-states: build ## test preflight checks on previously used machines, and dri
 
 .PHONY: test-availability
 test-availability: export KINSTALL_TESTS = availability
-test-availability: build ## test load balancer changes and control-plane power failures while clients send requests (28 minutes)
+test-availability: build ## test load balancer changes, power failures and rolling reboots while clients send requests (35 minutes)
 	$(E2E) -run '^TestAvailability' ./e2e
 
 .PHONY: test-examples
@@ -139,7 +139,7 @@ test-examples: build ## apply each example inventory twice, on fresh machines (5
 
 .PHONY: test-vm
 test-vm: export KINSTALL_TESTS = vm
-test-vm: build ## test on virtual machines: cgroup v2, AppArmor, SELinux, kernel modules, power cuts, Docker, arm64 and Vagrant (2 hours without KVM)
+test-vm: build ## test on virtual machines: cgroup v2, AppArmor, SELinux, kernel modules, power cuts, Docker and Vagrant (90 minutes without KVM)
 	$(E2E) -timeout 5h -run '^TestVM' ./e2e
 
 .PHONY: test-all
