@@ -30,7 +30,7 @@ func criDockerdPiece() piece {
 			}
 			// Build it as the main module, because it depends on the replace directives in its go.mod.
 			program := filepath.Join(w.dir, "cri-dockerd")
-			build := []string{"go", "build", "-mod=readonly", "-trimpath", noDebugInfo, "-ldflags", module.ldflags(), "-o", program}
+			build := []string{"go", "build", "-mod=readonly", "-trimpath", module.gcflags(), "-ldflags", module.ldflags(), "-o", program}
 			if _, err := w.run(ctx, command{dir: source.Dir, env: module.env(), argv: build}); err != nil {
 				return err
 			}
