@@ -16,7 +16,7 @@ ssh {
   user        = "vagrant"
   port        = 22
   agent       = true
-  known_hosts = "/inventories/known_hosts"
+  known_hosts = "/home/operator/.ssh/known_hosts"
   become      = true
   timeout     = "10s"
 }
@@ -107,8 +107,9 @@ host "master-1" {
   state  = "active"
 
   ssh {
-    key_files = ["/inventories/.vagrant/machines/master-1/virtualbox/private_key"]
-    agent     = false
+    key_files   = ["/inventories/.vagrant/machines/master-1/virtualbox/private_key"]
+    agent       = false
+    known_hosts = "/inventories/.vagrant/machines/master-1/virtualbox/known_hosts"
   }
 }
 
@@ -122,8 +123,9 @@ host "master-2" {
   state  = "active"
 
   ssh {
-    key_files = ["/inventories/.vagrant/machines/master-2/virtualbox/private_key"]
-    agent     = false
+    key_files   = ["/inventories/.vagrant/machines/master-2/virtualbox/private_key"]
+    agent       = false
+    known_hosts = "/inventories/.vagrant/machines/master-2/virtualbox/known_hosts"
   }
 }
 
@@ -137,8 +139,9 @@ host "master-3" {
   state  = "active"
 
   ssh {
-    key_files = ["/inventories/.vagrant/machines/master-3/virtualbox/private_key"]
-    agent     = false
+    key_files   = ["/inventories/.vagrant/machines/master-3/virtualbox/private_key"]
+    agent       = false
+    known_hosts = "/inventories/.vagrant/machines/master-3/virtualbox/known_hosts"
   }
 }
 
@@ -148,8 +151,9 @@ host "worker-1" {
   state   = "active"
 
   ssh {
-    key_files = ["/inventories/.vagrant/machines/worker-1/virtualbox/private_key"]
-    agent     = false
+    key_files   = ["/inventories/.vagrant/machines/worker-1/virtualbox/private_key"]
+    agent       = false
+    known_hosts = "/inventories/.vagrant/machines/worker-1/virtualbox/known_hosts"
   }
 }
 
@@ -159,7 +163,8 @@ host "worker-2" {
   state   = "active"
 
   ssh {
-    key_files = ["/inventories/.vagrant/machines/worker-2/virtualbox/private_key"]
-    agent     = false
+    key_files   = ["/inventories/.vagrant/machines/worker-2/virtualbox/private_key"]
+    agent       = false
+    known_hosts = "/inventories/.vagrant/machines/worker-2/virtualbox/known_hosts"
   }
 }
