@@ -19,6 +19,7 @@ func TestVMSELinux(t *testing.T) {
 		{"a pod runs and is reachable", func(t *testing.T) { w.webAnswers(t, vmControlPlane, vmWorker) }},
 		{"no denial concerns the cluster", with(vmNoDenials)},
 		{"a denial is shown as the cause of a failure", with(vmProvokedDenial)},
+		{"a power cut during a snapshot leaves only whole snapshots", with(vmSnapshotPowerCut)},
 	})
 }
 

@@ -1,5 +1,4 @@
-# Two virtual machines with Docker and Open vSwitch's kernel datapath. One of
-# them also runs etcd.
+# Two virtual machines with Docker and Open vSwitch's kernel datapath.
 
 cluster "redis" {
   pod_cidr       = "10.1.0.0/16"
@@ -12,7 +11,7 @@ runtime "docker" {}
 
 host "taishan" {
   address    = "10.90.0.11"
-  roles      = ["container", "etcd"]
+  roles      = ["container"]
   pod_subnet = "10.1.10.0/24"
 }
 
