@@ -70,3 +70,19 @@ func TestDockerNodesAcceptPodTrafficInForward(t *testing.T) {
 		}
 	}
 }
+
+// systemd reports a main process only for services. A process check of another unit never passes.
+func TestOnlyServicesHaveProcessChecks(t *testing.T) {
+	for _, name := range []string{"cri-dockerd", "docker", "lab", "local", "virtual-address"} {
+		for _, s := range compile(t, load(t, name)).Steps {
+			if s.Rollout == nil {
+				continue
+			}
+			for _, check := range s.Rollout.After {
+				if unit := check.Process.Unit; unit != "" && !strings.HasSuffix(unit, ".service") {
+					t.Errorf("%s: %s waits for a process of %s", name, s.ID(), unit)
+				}
+			}
+		}
+	}
+}

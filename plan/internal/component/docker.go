@@ -119,7 +119,9 @@ func (c *Compiler) docker(h inventory.Host) model.StepID {
 func (c *Compiler) criDockerd(h inventory.Host, docker model.StepID) {
 	socketFile := c.unitFile(h.Name, layout.CRIDockerdSocketUnit, map[string]any{"Socket": layout.CRIDockerdSocket})
 	socketInputs := []resource.Input{socketFile}
-	socket := c.addService(h.Name, resource.Unit{Name: layout.CRIDockerdSocketUnit, Inputs: socketInputs}, c.runtimeRollout(h, layout.CRIDockerdSocketUnit), model.InputSteps(h.Name, socketInputs))
+	// A socket unit has no process, so its rolling update has no process check.
+	socketRollout := c.nodeRollout(h, model.GroupControlPlaneRuntimes, model.GroupWorkerRuntimes)
+	socket := c.addService(h.Name, resource.Unit{Name: layout.CRIDockerdSocketUnit, Inputs: socketInputs}, socketRollout, model.InputSteps(h.Name, socketInputs))
 	inputs := []resource.Input{
 		c.artifact(h, layout.ReleaseCRIDockerd),
 		c.unitFile(h.Name, layout.CRIDockerdUnit, map[string]any{"SandboxImage": h.Runtime.SandboxImage}),
