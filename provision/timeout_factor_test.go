@@ -56,13 +56,13 @@ func TestExpiredWaitNamesTimeoutFactor(t *testing.T) {
 func TestTimeoutFactorReachesScripts(t *testing.T) {
 	needRoot(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
-	f.Fleet.Inventory.Cluster.TimeoutFactor = 3
-	m, err := f.Fleet.Connect(t.Context(), "shaolin")
+	f.Inventory.Cluster.TimeoutFactor = 3
+	m, err := f.Connect(t.Context(), "shaolin")
 	if err != nil {
 		t.Fatal(err)
 	}
 	out, err := m.Look(t.Context(), "test", "timeout() { echo \"$*\"; }\nsystemctl status\n")
-	if err != nil || !strings.Contains(string(out), " 900 systemctl status") {
+	if err != nil || !strings.Contains(out, " 900 systemctl status") {
 		t.Errorf("%q, %v", out, err)
 	}
 }
