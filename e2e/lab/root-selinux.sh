@@ -32,6 +32,13 @@ cat >/var/tmp/keepalived.cil <<'END'
 (allow keepalived_t init_t (fd (use)))
 (allow keepalived_t init_t (process (sigchld signull)))
 
+; It reads /proc/1/stat to detect systemd, and reports that it is ready.
+(allow keepalived_t init_t (dir (search)))
+(allow keepalived_t init_t (file (getattr open read)))
+(allow keepalived_t init_runtime_t (dir (search)))
+(allow keepalived_t systemd_runtime_notify_t (sock_file (getattr write)))
+(allow keepalived_t init_t (unix_dgram_socket (sendto)))
+
 ; It owns its files in /run.
 (typetransition keepalived_t var_run_t file keepalived_var_run_t)
 (typetransition keepalived_t var_run_t dir keepalived_var_run_t)

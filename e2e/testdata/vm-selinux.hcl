@@ -14,6 +14,15 @@ load_balancer "haproxy" {
   vip   = "10.93.0.40"
 }
 
+# A request to the emulated etcd member can take longer than a default lease.
+controller_manager {
+  args = { leader-elect-lease-duration = "300s", leader-elect-renew-deadline = "240s" }
+}
+
+scheduler {
+  args = { leader-elect-lease-duration = "300s", leader-elect-renew-deadline = "240s" }
+}
+
 dns {
   upstreams = []
 }
