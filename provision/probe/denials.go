@@ -37,7 +37,7 @@ const (
 	// systemd's default start timeout.
 	failureWindow = 2 * time.Minute
 	// startWindow is how long before the start of a unit's main process a denial can be the cause of
-	// the unit's failure. It covers ExecStartPre, and the delay of an automatic restart.
+	// the unit's failure. It covers ExecStartPre.
 	startWindow = 10 * time.Second
 	// backOffWindow is longer than the kubelet's longest delay between two starts of a container.
 	backOffWindow = 6 * time.Minute
@@ -160,7 +160,8 @@ func (p *parser) unitDenial(name string, unit fact.Unit, block string, host fact
 		_, failed, _ = started(host, time.Duration(microseconds)*time.Microsecond, "")
 	}
 	since := failed.Add(-failureWindow)
-	if start := unit.StartedTime.Add(-startWindow); start.After(since) {
+	// If systemd has restarted the unit, the current start may not have reached the denial yet.
+	if start := unit.StartedTime.Add(-startWindow); start.After(since) && unit.NRestarts == 0 {
 		since = start
 	}
 	return p.likeliestDenial(program, pid, since, rankByLog(unit.Log))
