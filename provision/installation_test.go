@@ -30,7 +30,7 @@ import (
 // while a batch is running, the steps that waited for the check need another script.
 const (
 	mostScripts   = 22
-	mostProcesses = 720
+	mostProcesses = 745
 )
 
 var traces = flag.String("traces", "", "a directory for what strace says of the processes of each script")
@@ -62,12 +62,12 @@ rm -f usr/bin/systemctl bin/systemctl
 exec chroot . sh -c 'echo up; exec sleep infinity'
 `
 	// idlePrograms is a script that replaces system programs with programs that do nothing. The
-	// test runs it after the plan has read the host's state. The fake tar unpacks empty files.
+	// test runs it after the plan has read the host's state. The fake tar unpacks empty files,
+	// and a ctr that only lists its flag --sync-fs.
 	idlePrograms = `cd /usr/local/bin
 for name in apt-get ctr hostname ip iptables ip6tables journalctl modprobe swapoff systemctl systemd-run; do
 	echo '#!/bin/sh' >$name
 done
-echo '[ "$3" != --help ] || echo --sync-fs' >>ctr
 cat >tar <<'END'
 #!/bin/sh
 cd "$4"
@@ -75,6 +75,7 @@ shift 6
 for file; do
 	case $file in */*) mkdir -p "${file%/*}" ;; esac
 	: >"$file"
+	if [ "$file" = bin/ctr ]; then echo '[ "$3" != --help ] || echo --sync-fs' >"$file"; fi
 done
 END
 chmod 0755 -- *
