@@ -32,6 +32,11 @@ const (
 const QuickEmulation = "norandmaps clocksource=tsc tsc=reliable mitigations=off init_on_alloc=0 " +
 	"randomize_kstack_offset=off nowatchdog cryptomgr.notests systemd.condition_needs_update=0"
 
+// timestampsUnit keeps packet timestamps enabled. The kernel otherwise patches its receive path
+// whenever ping starts or ends. With QEMU before 8.1, another processor may then run the old code,
+// and the kernel panics with "Oops: int3".
+const timestampsUnit = "[Service]\nExecStart=/usr/bin/ping -q -i 2000 127.0.0.1\n"
+
 // vmPackages lists the host commands that only virtual machines need.
 var vmPackages = []hostPackage{
 	{"mke2fs", "e2fsprogs"},
@@ -88,6 +93,8 @@ func vmFiles(m Machine, subnets []subnet) ([]diskFile, error) {
 		resolverFile(resolver),
 		// Otherwise most SSH logins start the user's systemd, which takes seconds under emulation.
 		{path: "etc/systemd/logind.conf", content: []byte("[Login]\nUserStopDelaySec=infinity\n"), mode: 0o644},
+		{path: "etc/systemd/system/lab-timestamps.service", content: []byte(timestampsUnit), mode: 0o644},
+		{path: "etc/systemd/system/lab-machine.service.d/timestamps.conf", content: []byte("[Unit]\nWants=lab-timestamps.service\n"), mode: 0o644},
 	}, nil
 }
 
