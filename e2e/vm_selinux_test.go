@@ -68,7 +68,7 @@ func vmNoDenials(t *testing.T, w *world) {
 }
 
 func vmProvokedDenial(t *testing.T, w *world) {
-	const denial = "SELinux denied read on file kinstall-ca.crt (kubernetes_config_t) for haproxy (haproxy_t)"
+	const denial = "SELinux denied getattr on file /etc/haproxy/kinstall-ca.crt (kubernetes_config_t) for haproxy (haproxy_t)"
 	w.ssh(t, vmWorker, "chcon --reference /etc/kubernetes/pki/ca.crt /etc/haproxy/kinstall-ca.crt && ! systemctl restart haproxy")
 	r := w.run(t, "apply", "-yes", w.inventory)
 	fails(t, r, 1, "restorecon")

@@ -137,8 +137,9 @@ func contextType(context string) string {
 	return context
 }
 
-// unitDenial returns the value for fact.Unit.Denial. block holds the unit's systemd properties.
-func (p *parser) unitDenial(name string, unit fact.Unit, block string, host fact.Host) string {
+// unitDenial returns the value for fact.Unit.Denial. block holds the unit's systemd properties, and
+// log holds all received lines, of which Unit.Log has only the last ones.
+func (p *parser) unitDenial(name string, unit fact.Unit, block, log string, host fact.Host) string {
 	if len(p.denials) == 0 {
 		return ""
 	}
@@ -164,7 +165,7 @@ func (p *parser) unitDenial(name string, unit fact.Unit, block string, host fact
 	if start := unit.StartedTime.Add(-startWindow); start.After(since) && unit.NRestarts == 0 {
 		since = start
 	}
-	return p.likeliestDenial(program, pid, since, rankByLog(unit.Log))
+	return p.likeliestDenial(program, pid, since, rankByLog(strings.TrimSpace(log)))
 }
 
 // podDenial returns the value for fact.Pod.Denial. A static pod has the name of its program.

@@ -67,6 +67,7 @@ func TestDenialIsTheCauseOfAFailure(t *testing.T) {
 		{"another program", "haproxy.service", failed, "Permission denied", `pid=1 comm="chronyd" scontext=u:r:chronyd_t`, 5, 4, 5, false},
 		{"an earlier start", "haproxy.service", failed, "", `pid=1 comm="haproxy" scontext=u:r:x_t`, 5, 4, 40, false},
 		{"the start before an automatic restart", "haproxy.service", "LoadState=loaded\nActiveState=activating\nSubState=start\nNRestarts=3", "Permission denied", `pid=1 comm="haproxy" scontext=u:r:x_t`, 5, 5, 40, true},
+		{"many lines after the cause", "haproxy.service", failed, "Permission denied" + strings.Repeat("\nFatal errors found", 30), `pid=1 comm="haproxy" scontext=u:r:x_t`, 5, 4, 5, true},
 		{"long before the failure", "haproxy.service", failed, "", `pid=1 comm="haproxy" scontext=u:r:x_t`, 3000, 4, 2000, false},
 		{"another cause in the log", "haproxy.service", failed, "address already in use", `pid=1 comm="haproxy" scontext=u:r:x_t`, 5, 4, 5, false},
 		{"only systemd's log", "haproxy.service", failed, "haproxy.service: Main process exited", `pid=1 comm="haproxy" scontext=u:r:x_t`, 5, 4, 5, true},

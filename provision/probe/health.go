@@ -41,10 +41,12 @@ func (p *parser) units(set fact.Set, queries []fact.Query) {
 			p.fail("unit "+q.Name, err.Error())
 			continue
 		}
+		var lines []string
 		if log := p.answers[logLabel(i)]; !log.failed {
-			unit.Log = logTail(fact.CrashLast(withoutSystemd(q.Name, string(log.text))))
+			lines = withoutSystemd(q.Name, string(log.text))
+			unit.Log = logTail(fact.CrashLast(lines))
 		}
-		unit.Denial = p.unitDenial(q.Name, unit, blocks[i], set.Host)
+		unit.Denial = p.unitDenial(q.Name, unit, blocks[i], strings.Join(lines, "\n"), set.Host)
 		set.Put(q.Key(), unit)
 	}
 }

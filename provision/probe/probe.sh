@@ -519,8 +519,9 @@ unit_logs() {
 			journal "$unit" 2000 "$crash_line" "$value" "$pid"
 			;;
 		# The unit has started again, so include the end of the previous invocation.
+		# systemd logs about five lines of its own for each restart.
 		*)
-			journal "$unit" 8
+			journal "$unit" 20
 			log_end=$out
 			journal "$unit" 100 "$crash_line"
 			;;
