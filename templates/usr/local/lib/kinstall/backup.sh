@@ -10,6 +10,8 @@ change=${1-}
 cd -- {{sh .Directory}}
 export ETCDCTL_ENDPOINTS=https://127.0.0.1:{{.Port}}
 export ETCDCTL_CACERT={{sh .Authority}} ETCDCTL_CERT={{sh .Certificate}} ETCDCTL_KEY={{sh .Key}}
+# The defaults, 2 s and 5 s, are too short for a busy or slow host.
+export ETCDCTL_DIAL_TIMEOUT=30s ETCDCTL_COMMAND_TIMEOUT=30s
 exec 7<.
 flock 7
 
@@ -78,7 +80,7 @@ if etcdctl put "/kinstall/snapshots/$member" "$count" >/dev/null; then record; f
 
 unverified=new.db
 rm -f -- "$unverified" "$unverified.part" # left by an interrupted run
-etcdctl snapshot save "$unverified"
+(unset ETCDCTL_COMMAND_TIMEOUT && etcdctl snapshot save "$unverified") # a large database takes longer
 answer=$(etcdutl snapshot status "$unverified" -w fields)
 # etcdutl reads the database but ignores the checksum that etcd appends to it.
 if [ "$(head -c -32 "$unverified" | sha256sum | cut -c -64)" != "$(tail -c 32 "$unverified" | od -An -vtx1 | tr -d ' \n')" ]; then
