@@ -37,7 +37,12 @@ type Cluster struct {
 	// TimeoutFactor multiplies kinstall's timeouts. The default is 1. It must not affect any file
 	// or object, because changing it must not restart anything.
 	TimeoutFactor int
+	// ImportedFrom is ImportedFromKubeadm if the cluster was imported, and otherwise "".
+	ImportedFrom string `json:",omitempty"`
 }
+
+// ImportedFromKubeadm marks a cluster that kubeadm installed.
+const ImportedFromKubeadm = "kubeadm"
 
 // The levels of hardening.
 const (
@@ -102,6 +107,9 @@ func clusterBlock() *block {
 			{name: "timeout_factor", kind: number(1, 100), fallback: `1`,
 				doc:     "Multiplies kinstall's [timeouts](../concepts/locks.md#timeouts). Raise it for slow hosts, such as a Raspberry Pi or an emulated machine. Changing it restarts nothing.",
 				example: `4`},
+			{name: "imported_from", kind: choice(ImportedFromKubeadm),
+				doc:     "The tool that installed the cluster. `kinstall import` sets it, and it allows apply to take over that tool's nodes. You can remove it after `kinstall import -finalize`. See [Migrate from kubeadm](../guides/migrate-from-kubeadm.md).",
+				example: quoted(ImportedFromKubeadm)},
 		},
 	}
 }

@@ -170,6 +170,7 @@ func mutableSettings() []ChangeRule {
 	return slices.Concat(
 		noted("cluster", "pod_subnet_size pod_subnet_size_v6", "it applies to new nodes; the lock file keeps the subnets of the others"),
 		rules("cluster", "cert_validity cert_renew_before ca_validity hardening feature_gates timeout_factor"),
+		noted("cluster", "imported_from", "the plan refuses to remove it before the takeover is finalized"),
 		rules("ssh", "address user port key_file key_files agent known_hosts fingerprint become timeout"),
 		rules("ssh.bastion", "address port user key_file key_files known_hosts fingerprint"),
 		noted("etcd", "version", "the plan refuses an older minor version, and one that skips a minor version"),
