@@ -10,6 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/takeover"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -97,8 +98,11 @@ func (p *Plan) KeyRecord(observed Observed) (record keyset.Record, hosts []strin
 // CheckPKI compares the local pki directory with the cluster. It returns a problem if the directory
 // is missing, outdated or from another cluster. The caller must then stop planning: with such a
 // directory, kinstall can't authenticate to the cluster, and would plan to replace the cluster's
-// keys.
+// keys. A running kubeadm cluster that was not imported gets its own message.
 func (p *Plan) CheckPKI(observed Observed) *Problem {
+	if problem := takeover.Refusal(p.index(), observed); problem != nil {
+		return problem
+	}
 	if p.pki == nil {
 		return nil
 	}
