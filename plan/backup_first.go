@@ -44,6 +44,9 @@ func (d *Delta) backupFirst() {
 			snapshot.After = model.SortedIDs(append(snapshot.After, id))
 		}
 	}
+	if d.Observed.Facts(host).Host.State.RunByKubeadm(EtcdUnit) { // the host has no etcdctl yet
+		snapshot.After = model.SortedIDs(append(snapshot.After, NewStepID(host, resource.Artifact{Name: layout.ReleaseEtcd}.ID())))
+	}
 	created, _ := backup.Diff(fact.Set{}) // never fails
 	d.reorder(func(g *order.Graph) { g.AddSnapshot(Item{Step: snapshot, Change: &created}) })
 }
@@ -52,6 +55,9 @@ func (d *Delta) backupFirst() {
 // the snapshot's file name, and a description for messages. Both are "" if there is no such change.
 // If a change takes several applies, each apply gets the same label.
 func (d *Delta) riskyChange() (label, text string) {
+	if d.takingOver {
+		return "takeover", "the takeover"
+	}
 	var upgrades, encrypts, members bool
 	var rotated string
 	for _, item := range d.Items {

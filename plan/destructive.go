@@ -55,6 +55,7 @@ func (d *Delta) Destructive() []DestructiveChange {
 		d.removedLogins(),
 		d.apiOutages(),
 		d.disruptiveSettings(),
+		d.takeoverEffects(),
 	)
 	slices.SortStableFunc(all, func(a, b DestructiveChange) int {
 		return cmp.Compare(slices.Index(impactOrder, a.Impact), slices.Index(impactOrder, b.Impact))

@@ -50,6 +50,7 @@ type Delta struct {
 	edges       map[StepID][]order.Edges // the edges that ordering rules added, keyed by the step that waits
 	rebootOrder []Phase                  // the batches of a rolling reboot
 	keyRecord   keyset.Record            // the fingerprints of the cluster's keys, as the control-plane nodes have recorded them
+	takingOver  bool                     // the delta takes over hosts from kubeadm, or ends such a takeover
 }
 
 // Diff compares the plan with the observed state.
@@ -59,6 +60,9 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	}
 	if problem := p.CheckPKI(observed); problem != nil {
 		return &Delta{Plan: p, Observed: observed, Unreachable: p.unreachable(observed), Problems: []Problem{*problem}}
+	}
+	if p.ends != "" {
+		return p.endTakeover(observed)
 	}
 	shared := p.index().ClusterState(observed)
 	delta := p.newDelta(observed, shared)
@@ -74,6 +78,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	}
 	delta.verifyUnusable()
 	addons := delta.judgeAddons()
+	delta.planTakeover()
 	delta.activateGates()
 
 	// Find the resources to delete.
@@ -93,6 +98,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	delta.checkSettings(observed.Cluster) // pass the original facts, because newDelta removes the cluster's facts from delta.Observed for a restore
 	delta.postpone()
 	delta.backupFirst()
+	delta.checkTakeover()
 	delta.refuseWrongMachines()
 	if p.Reboots() {
 		return delta.reboots()
@@ -103,7 +109,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 // newDelta returns a delta without items. It determines which etcd members are restored, which
 // hosts are removed and which versions change.
 func (p *Plan) newDelta(observed Observed, shared fact.State) *Delta {
-	d := &Delta{Plan: p, Observed: observed, Leaving: p.departures(shared)}
+	d := &Delta{Plan: p, Observed: observed, Leaving: p.departures(shared), takingOver: len(p.imported().Pending(observed)) > 0}
 	if p.restores != nil {
 		d.restores = p.etcdRestores(observed)
 		d.Observed = beforeRestore(observed, d.restores)

@@ -9,6 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/takeover"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/keyring"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -58,6 +59,12 @@ func (p *Plan) keyholders(observed Observed) (holders []keyring.Holder, problems
 		if manifest, err := o.Facts.File(layout.ManifestPath(layout.APIServerPod)); err == nil && manifest.Exists {
 			holder.Living = true
 			holder.Runs = bytes.Contains(manifest.Content, []byte("--"+layout.EncryptionFlag+"="))
+		}
+		if ring, encrypts := takeover.Keys(o.Facts, p.keyring, p.keys); encrypts {
+			holder.Runs = false // it reads kubeadm's file
+			if !exists {
+				holder.Ring, holder.Imported = ring, true
+			}
 		}
 		if holder.Living && !holder.Runs && len(p.keyring) == 0 {
 			holder.Ring, holder.Exists = nil, false

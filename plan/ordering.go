@@ -20,7 +20,7 @@ func (d *Delta) ordering() *order.Graph {
 	g := &order.Graph{
 		Plan: d.Plan.index(), Observed: d.Observed, Unreachable: d.Unreachable, Leaving: d.Leaving,
 		Members: d.members, Keys: d.keys, Keyring: d.Plan.keyring, Restores: d.restores,
-		Upgrading: d.Upgrade != nil, Restoring: d.Plan.restores != nil, Uninstalling: d.Plan.Dismantles(),
+		Upgrading: d.Upgrade != nil, Restoring: d.Plan.restores != nil, Uninstalling: d.Plan.Dismantles(), TakingOver: d.takingOver,
 		BackupLacksCA: len(d.restores) > 0 && d.Plan.backupLacksCA(),
 		Items:         d.Items, Problems: d.Problems, Edges: d.edges,
 	}

@@ -17,7 +17,8 @@ func (d *Delta) Originals() map[string][]fact.Original {
 		item := &d.Items[i]
 		host := item.Step.Host
 		facts := d.Observed.Facts(host)
-		if host == Operator || host == Cluster || facts.Host.State.Resources[string(item.Step.Resource.ID())] != nil {
+		id := string(item.Step.Resource.ID())
+		if host == Operator || host == Cluster || facts.Host.State.Resources[id] != nil && !facts.Host.State.RunByKubeadm(id) {
 			continue
 		}
 		if taken := model.Originals(item, facts); len(taken) > 0 {

@@ -35,6 +35,7 @@ type Plan struct {
 	forgotten []string           // permanently lost hosts
 	restores  *resource.Snapshot // the backup to restore, or nil
 	rotates   string             // the CA to rotate, or ""
+	ends      TakeoverEnd        // how the plan ends a takeover from kubeadm, or ""
 	reset     *reset             // the options for resetting removed hosts; nil if they are not reset and keep their data
 	reboot    *RebootOptions     // the options of a rolling reboot, or nil
 	// checksReboots is true if the hosts are asked whether they need a reboot.
@@ -94,7 +95,7 @@ func (p *Plan) Limit(hosts []string) *Plan {
 // clone returns a shallow copy of the plan. The caller may modify the copy only before the copy's
 // index is built, which happens on first use.
 func (p *Plan) clone() *Plan {
-	return &Plan{Inventory: p.Inventory, Steps: p.Steps, Addresses: p.Addresses, fingerprints: p.fingerprints, limited: p.limited, skips: p.skips, forgotten: p.forgotten, restores: p.restores, rotates: p.rotates, reset: p.reset, reboot: p.reboot, checksReboots: p.checksReboots, keyring: p.keyring, keys: p.keys, pki: p.pki}
+	return &Plan{Inventory: p.Inventory, Steps: p.Steps, Addresses: p.Addresses, fingerprints: p.fingerprints, limited: p.limited, skips: p.skips, forgotten: p.forgotten, restores: p.restores, rotates: p.rotates, ends: p.ends, reset: p.reset, reboot: p.reboot, checksReboots: p.checksReboots, keyring: p.keyring, keys: p.keys, pki: p.pki}
 }
 
 func filterIDs(ids []StepID, kept map[StepID]bool) []StepID {

@@ -4,6 +4,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/preflight"
+	"github.com/kinstall/kinstall/plan/internal/takeover"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -40,7 +41,7 @@ func hostQueries(p *Plan, h inventory.Host) [][]fact.Query {
 		preflight.NetworkQueries(p.index(), h), preflight.RuntimeQueries(p.Inventory, h), preflight.ConditionQueries(p.index(), h), memberQueries(p, h),
 		settingQueries(p.Inventory, h),
 		encryptionQueries(h), preflight.NginxQueries(p.Inventory, h), PodViewQueries(p.Inventory, h), nodeHealthQueries(p.Inventory, h),
-		backupQueries(p.Inventory, h),
+		backupQueries(p.Inventory, h), takeover.Queries(p.Inventory, h),
 	}
 }
 

@@ -75,6 +75,10 @@ func (p *Plan) dismantle(observed Observed) *Delta {
 			delta.Problems = append(delta.Problems, problems...)
 			continue
 		}
+		if here.Facts.Host.State.Imported != nil {
+			delta.Problems = append(delta.Problems, p.resetRefusal(name))
+			continue
+		}
 		delta.reorder(func(g *order.Graph) { g.Uninstall(name) })
 	}
 	for id := range p.index().ClusterState(observed).Resources {

@@ -133,6 +133,14 @@ func (d *Delta) inputsWithoutTurn() map[StepID]bool {
 		if item.Step.Rollout != nil && d.restartsTogether(item) {
 			add(item.Step)
 		}
+		// A takeover updates the services in another order, so no service may claim a shared CA
+		// file. It also needs etcd's tools for the first snapshot.
+		if !d.takingOver {
+			continue
+		}
+		if id := item.Step.Resource.ID(); id.Kind() == resource.KindAuthorityFile || id == (resource.Artifact{Name: layout.ReleaseEtcd}).ID() {
+			inputs[item.Step.ID()] = true
+		}
 	}
 	for _, member := range d.restores {
 		for _, s := range d.Plan.index().ByHost[member.Name] {

@@ -188,6 +188,9 @@ func (c settingsCheck) clusterInUse() bool {
 				return true
 			}
 		}
+		if facts.Host.State.Imported != nil {
+			return true
+		}
 		manifest, _ := c.found(h.Name, layout.ManifestPath(layout.APIServerPod))
 		if len(facts.Host.State.Resources) == 0 && strings.Contains(manifest, "kinstall.io/inputs") {
 			return true // an API server is installed but the state file is lost, so assume that the cluster is in use

@@ -108,6 +108,8 @@ func (c settingsCheck) kubeletChanges(h *inventory.Host, facts fact.Set) []setti
 			change.current = stored
 		case stored != "", change.current == change.wanted, currentConfig == nil && configDiffers, !c.inService(facts, KubeletUnit):
 			continue
+		case s.field == "cgroupDriver" && facts.Host.State.RunByKubeadm(string(layout.UnitID(KubeletUnit))):
+			continue // the kubelet uses containerd's driver, which the takeover compares instead
 		default:
 			change.prepared = !runsSteadily(facts, KubeletUnit) || s.field != "" && c.unchangedInInventory(h.Name, facts, layout.KubeletConfig, unitFile)
 		}

@@ -55,6 +55,7 @@ var appliers = byKind(
 	apply(applyEncryptionConfig),
 	apply(applyEncryptionStage),
 	applyOnHost(hostapply.PKICopy),
+	apply(applyTakeover),
 	// These resources are applied on the workstation.
 	applyOnHost(hostapply.Authority),
 	apply(applyLockFile),

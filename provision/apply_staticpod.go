@@ -7,6 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/kubeadm"
 	"github.com/kinstall/kinstall/provision/internal/service"
 )
 
@@ -20,6 +21,9 @@ func applyStaticPod(ctx context.Context, t *task, p resource.StaticPod) (fact.Re
 	}
 	content := []byte(p.On(t.facts()).RenderWith(digests))
 	write := fleet.FileWrite{Label: t.label(), Path: p.Path, Content: content, Own: p.Own(), Before: t.item.Change.Evidence, First: service.FindOldPodScript(p, ""), Renew: service.ReplacePodScript(p)}
+	if p.Name == "kube-apiserver" && t.executor.runByKubeadm(t.item) {
+		write.Renew = kubeadm.StopAPIServer + write.Renew
+	}
 	if p.WithKubelet {
 		write.First, write.Renew, write.Then = "systemctl stop "+plan.KubeletUnit+"\n"+write.First, "", service.KillOldPod+"systemctl start "+plan.KubeletUnit+"\n"
 	}

@@ -35,7 +35,7 @@ func applyUnit(ctx context.Context, t *task, u resource.Unit) (fact.Record, erro
 	if found, err := t.facts().Unit(u.Name); err == nil && found.LoadState == "not-found" && !packaged {
 		read = service.DaemonReloadForNewUnit(u.Name)
 	}
-	script := u.BeforeStart + service.RestartScript(u.Name, verb, u.NoBlock, read)
+	script := u.BeforeStart + t.handOverScript(u) + service.RestartScript(u.Name, verb, u.NoBlock, read)
 	if t.item.Change.RestartsContainers() {
 		script = service.StopContainers + script
 	}

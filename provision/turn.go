@@ -102,6 +102,9 @@ func (r *run) changeMember(t *turn) error {
 	for _, item := range t.node.items {
 		task, err := e.newTask(r.work, item)
 		t.started = item.Step.ID() == member.Step.ID()
+		if err == nil && t.started {
+			err = e.releaseKubeProxy(r.work, item)
+		}
 		if err == nil && item.Change.Action != resource.NoOp {
 			e.emit(Event{Kind: Started, Item: item})
 			task.staged = t.node.staged[item.Step.ID()]
@@ -157,6 +160,9 @@ func (r *run) rollBack(t *turn) error {
 	defer r.undrain(t)
 	e, member := r.executor, t.member()
 	report := r.reporter(member)
+	if e.runByKubeadm(member) {
+		return r.rollBackToKubeadm(t)
+	}
 	files := t.node.turnPlan.Kept
 	if len(files) > 0 {
 		report("restoring the previous files")

@@ -32,6 +32,18 @@ type State struct {
 	// version wrote the state, and after the host was removed.
 	Host      string             `json:"host,omitempty"`
 	Resources map[string]*Record `json:"resources"`
+	// Imported is set on a host that kinstall takes over from kubeadm, until the takeover is
+	// finalized or rolled back. It holds the settings that kubeadm's saved files depend on.
+	Imported map[string]string `json:"imported,omitempty"`
+}
+
+// KubeadmDigest is the Record.Digest of a service that still runs as kubeadm configured it.
+const KubeadmDigest = "kubeadm"
+
+// RunByKubeadm reports whether a service on an imported host has not been taken over yet.
+func (s State) RunByKubeadm(resource string) bool {
+	record := s.Resources[resource]
+	return record != nil && record.Digest == KubeadmDigest
 }
 
 // Record returns the record of a resource, and false if there is none.

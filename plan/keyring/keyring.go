@@ -22,6 +22,9 @@ type Holder struct {
 	Exists bool // the encryption configuration file exists
 	Ring   resource.Keyring
 	Seen   bool // the API server is known to have loaded the current file
+	// Imported is true if Ring comes from kubeadm's file. The API server then needs a file with
+	// the same keys before it restarts.
+	Imported bool
 }
 
 // keyStage is one stage of a key change.
@@ -145,7 +148,7 @@ func (p *keyPlanner) stage(stage keyStage, keys func(name string, had []resource
 				after[name] = ring
 			}
 		}
-		look := stage == StageRead && (!h.Exists && (!h.Living || h.Runs) || h.Exists && h.Runs && !h.Seen)
+		look := stage == StageRead && (h.Imported || !h.Exists && (!h.Living || h.Runs) || h.Exists && h.Runs && !h.Seen)
 		if after.Equal(h.Ring) && !look {
 			continue
 		}

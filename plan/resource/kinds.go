@@ -51,6 +51,8 @@ const (
 	KindEncryptionConfig Kind = "encryption"
 	KindEncryptionStage  Kind = "encryption-stage"
 	KindPKICopy          Kind = "pki-copy" // PKICopy
+	// KindTakeover is the kind of Takeover, which also has steps on the cluster's API.
+	KindTakeover Kind = "takeover"
 	// On the local machine.
 	KindAuthority Kind = "authority" // Authority
 	KindLockFile  Kind = "lock"      // LockFile
@@ -170,6 +172,7 @@ var descriptors = map[Kind]Descriptor{
 	KindEncryptionConfig:   {Removable: true, RecordAtOnce: true},
 	KindEncryptionStage:    {RecordAtOnce: true},
 	KindPKICopy:            {Removable: true},
+	KindTakeover:           {},
 
 	KindAuthority:     {Scope: ScopeOperator},
 	KindLockFile:      {Scope: ScopeOperator},

@@ -48,7 +48,7 @@ func (d Deadlines) OfStep(kind resource.Kind) time.Duration {
 	switch {
 	case d.Step > 0:
 		return d.Step
-	case kind == "" || kind == resource.KindArtifact || kind == resource.KindImage || kind == resource.KindEtcdSnapshot || kind == resource.KindPackage || kind == resource.KindReset:
+	case kind == "" || kind == resource.KindArtifact || kind == resource.KindImage || kind == resource.KindEtcdSnapshot || kind == resource.KindPackage || kind == resource.KindReset || kind == resource.KindTakeover:
 		return d.factor.Times(LongStepTime)
 	}
 	return d.factor.Times(defaultStepTime)

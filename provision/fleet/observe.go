@@ -29,6 +29,10 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 	if err := ctx.Err(); err != nil {
 		return observed, err
 	}
+	for _, name := range p.Adopt(observed) {
+		facts, _ := observed.Learnt(name)
+		f.Machines[name].State.Load(facts.Host.State) // the first write of the state file stores it
+	}
 	if p.Dismantles() {
 		return observed, nil // the plan resets the hosts, which needs no facts from the cluster
 	}

@@ -38,7 +38,7 @@ func (k *StateKeeper) claim(cluster, host string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if len(k.state.Resources) == 0 {
-		cluster, host = k.state.Cluster, ""
+		cluster, host, k.state.Imported = k.state.Cluster, "", nil
 	}
 	if k.state.Cluster != cluster || k.state.Host != host {
 		k.state.Cluster, k.state.Host = cluster, host
@@ -72,6 +72,14 @@ func (k *StateKeeper) Remove(id resource.ID) {
 		delete(k.state.Resources, string(id))
 		k.changes++
 	}
+}
+
+// EndImport removes the mark of a host that was taken over from kubeadm.
+func (k *StateKeeper) EndImport() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.state.Imported = nil
+	k.changes++
 }
 
 // Record returns a resource's record.

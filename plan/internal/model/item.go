@@ -156,6 +156,9 @@ func Originals(item *Item, facts fact.Set) []fact.Original {
 		}
 	case resource.Unit:
 		add(fact.OriginalUnit, append(slices.Clone(r.Idle), r.Name)...)
+		if file := kubeadmFiles[r.Name]; file != "" && facts.Host.State.RunByKubeadm(string(r.ID())) {
+			add(fact.OriginalFile, file)
+		}
 	case resource.Sysctl:
 		add(fact.OriginalSysctl, r.Key)
 	case resource.Package:
@@ -169,6 +172,10 @@ func Originals(item *Item, facts fact.Set) []fact.Original {
 	}
 	return all
 }
+
+// kubeadmFiles maps a unit to the file that is removed or masked when the unit is taken over from
+// kubeadm.
+var kubeadmFiles = map[string]string{layout.EtcdService: resource.KubeadmEtcdManifest, layout.KubeletUnit: resource.KubeadmDropIn}
 
 // CreatedByDaemons returns the directories, network interfaces and units that packages, runtimes,
 // kubelets and CNI plugins create themselves. Docker's are included only if the docker argument is

@@ -23,6 +23,7 @@ type Graph struct {
 
 	Upgrading, Restoring, Uninstalling bool
 	BackupLacksCA                      bool // the backup that is being restored does not trust the current CA
+	TakingOver                         bool // hosts are taken over from kubeadm
 
 	// The rules add to these fields.
 	Items    []model.Item

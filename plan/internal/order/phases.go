@@ -144,8 +144,11 @@ var (
 	}
 )
 
-// Phases returns the phases in order: those of an upgrade, or those of any other change.
+// Phases returns the phases in order: those of a takeover, of an upgrade, or of any other change.
 func (g *Graph) Phases() []*Phase {
+	if g.TakingOver {
+		return TakeoverPhases
+	}
 	if g.Upgrading {
 		return UpgradePhases
 	}
@@ -155,6 +158,11 @@ func (g *Graph) Phases() []*Phase {
 // PhaseOf returns the phase of a step. It handles the special cases first. For all other steps, it
 // looks up the phase with Graph.listed.
 func (g *Graph) PhaseOf(s *model.Step) *Phase {
+	if g.TakingOver {
+		if p := takeoverPhase(s); p != nil {
+			return p
+		}
+	}
 	inv := g.Plan.Inventory
 	switch r := s.Resource.(type) {
 	case resource.Orphan:

@@ -47,6 +47,7 @@ func Rules() []Rule {
 		{"copy-keys", "no host uses a key before the control-plane nodes have a copy of it", (*Graph).copyKeysFirst},
 		{"forget-ca", "an old CA is deleted only after no host uses it", (*Graph).removeOldCALast},
 		{"step-before", "the phase that a step block's `before` names waits for that step block", (*Graph).stepsBeforePhases},
+		{"takeover", "a takeover from kubeadm completes each phase before it starts the next", (*Graph).takeOver},
 		// Arrange does not run this rule. AddSnapshot applies it later, when it is known which
 		// changes are postponed to another apply.
 		{"snapshot-first", "a snapshot of etcd is taken before an upgrade, a rotation or a change of members", nil},

@@ -23,7 +23,7 @@ func (g *Graph) AddSnapshot(snapshot model.Item) {
 func waitsForBackup(s *model.Step) bool {
 	switch s.Resource.(type) {
 	case resource.AuthorityFile, resource.Certificate, resource.RotatedCertificate,
-		resource.EncryptionConfig, resource.EncryptionStage, resource.Rewrite,
+		resource.EncryptionConfig, resource.EncryptionStage, resource.Rewrite, resource.Takeover,
 		resource.EtcdData, resource.EtcdLearner, resource.EtcdVoter, resource.EtcdRemoval:
 		return true
 	}

@@ -1,0 +1,192 @@
+package takeover
+
+import (
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/internal/keyset"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// etcdPod is the name of kubeadm's static pod for etcd.
+const etcdPod = "etcd"
+
+var (
+	containerdID = layout.UnitID(layout.ContainerdUnit)
+	kubeletID    = layout.UnitID(layout.KubeletUnit)
+	proxyID      = layout.UnitID(layout.KubeProxyUnit)
+	serverID     = layout.PodID(layout.APIServerPod)
+	controllerID = layout.PodID(layout.ControllerPod)
+	schedulerID  = layout.PodID(layout.SchedulerPod)
+
+	// The variable services lists the services that kinstall takes over, each after the services
+	// that it needs.
+	services = []resource.ID{containerdID, kubeletID, layout.EtcdUnit, serverID, controllerID, schedulerID, proxyID}
+)
+
+// Queries returns the additional queries for a host of an imported cluster.
+func Queries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
+	if inv.Cluster.ImportedFrom == "" {
+		return nil
+	}
+	queries := []fact.Query{
+		{Kind: fact.KindFile, Name: layout.ManifestPath(layout.APIServerPod), Content: true},
+		{Kind: fact.KindFile, Name: resource.KubeadmEtcdManifest, Content: true},
+		{Kind: fact.KindFile, Name: fact.OriginalsPath},
+	}
+	if h.Has(inventory.RoleEtcd) {
+		queries = append(queries, resource.Process{Host: h.Name, Pod: etcdPod}.Query())
+	}
+	if h.Has(inventory.RoleMaster) {
+		queries = append(queries, fact.Query{Kind: fact.KindCondition, Name: keysQuery, Script: keysScript})
+	}
+	return queries
+}
+
+// Cluster is an imported cluster as its inventory and pki directory describe it.
+type Cluster struct {
+	*model.Index
+	Keyring resource.Keyring
+	// PKI holds the fingerprints of the CAs. If it is nil, the hosts' CAs are not compared.
+	PKI keyset.Set
+}
+
+// Adopt adjusts the facts of kubeadm's hosts, so that a plan treats kubeadm's services as running
+// instances of its own services. It returns the hosts that got a new state. The caller must use
+// that state in place of the missing state file.
+func (c Cluster) Adopt(observed model.Observed) (adopted []string) {
+	if c.Inventory.Cluster.ImportedFrom == "" {
+		return nil
+	}
+	for _, observations := range []map[string]model.Observation{observed.Hosts, observed.Elsewhere} {
+		for name, o := range observations {
+			if o.Err != nil {
+				continue
+			}
+			if h, _ := c.Host(name); installedByKubeadm(o.Facts) && c.hasCA(o.Facts) {
+				o.Facts.Host.State = c.firstState(h, o.Facts)
+				observations[name] = o
+				adopted = append(adopted, name)
+			}
+			adjustFacts(o.Facts)
+		}
+	}
+	return adopted
+}
+
+// hasCA reports whether a host trusts the CA in the pki directory.
+func (c Cluster) hasCA(facts fact.Set) bool {
+	if c.PKI == nil {
+		return true
+	}
+	own := c.PKI[layout.AuthorityKubernetes].Trusted
+	if file, _ := facts.File(layout.CAFile); file.HasContent {
+		return keyset.Overlap(keyset.Trusted(file.Content), own)
+	}
+	return len(own) > 0 // a host sends no content if it has the planned file
+}
+
+// firstState returns the state that kinstall would have recorded for kubeadm's services.
+func (c Cluster) firstState(h inventory.Host, facts fact.Set) fact.State {
+	state := fact.State{
+		Version: fact.StateVersion, Cluster: c.Inventory.Cluster.Name, Host: h.Name,
+		Resources: map[string]*fact.Record{}, Imported: c.settings(),
+	}
+	found, _ := facts.Certificates(layout.KubeletClientPair)
+	if certificate, err := resource.ParseCertificate(found.PEM); err == nil {
+		state.Host = strings.TrimPrefix(certificate.Subject.CommonName, "system:node:")
+	}
+	for _, id := range services {
+		has := true
+		switch {
+		case id == proxyID:
+			has = component.OnProxied(c.Inventory, h)
+		case id == layout.EtcdUnit:
+			has = h.Has(inventory.RoleEtcd) && exists(facts, resource.KubeadmEtcdManifest)
+		case id.Kind() == resource.KindStaticPod:
+			has = h.Has(inventory.RoleMaster) && exists(facts, id.Name())
+		}
+		if has {
+			state.Resources[string(id)] = &fact.Record{Digest: fact.KubeadmDigest}
+		}
+	}
+	return state
+}
+
+func exists(facts fact.Set, path string) bool {
+	file, _ := facts.File(path)
+	return file.Exists
+}
+
+func isKubeadms(facts fact.Set, id resource.ID) bool {
+	return facts.Host.State.RunByKubeadm(string(id))
+}
+
+// adjustFacts changes the facts that describe the services which kubeadm still runs on a host.
+func adjustFacts(facts fact.Set) {
+	if pod, _ := facts.Pod(etcdPod); pod.Running && isKubeadms(facts, layout.EtcdUnit) {
+		showRunning(facts, layout.EtcdService)
+	}
+	if isKubeadms(facts, proxyID) {
+		showRunning(facts, layout.KubeProxyUnit)
+	}
+	// The preflight checks must not report the files that the takeover disables.
+	if isKubeadms(facts, layout.EtcdUnit) {
+		dropLines(facts, "static-pods", func(line string) bool { return line == path.Base(resource.KubeadmEtcdManifest) })
+	}
+	if isKubeadms(facts, kubeletID) {
+		dropLines(facts, "drop-ins", func(line string) bool {
+			return strings.Contains(line, strings.TrimPrefix(resource.KubeadmDropIn, layout.UnitDirectory))
+		})
+	}
+	// kubeadm's encryption configuration may have the path of kinstall's. Treat it as missing, but
+	// keep the digest, so that the apply may overwrite it.
+	if _, found, _, err := resource.FoundKeyring(facts, layout.EncryptionFile); found && err != nil && isKubeadms(facts, serverID) {
+		file, _ := facts.File(layout.EncryptionFile)
+		facts.Put(fact.Key{Kind: fact.KindFile, Name: layout.EncryptionFile}, fact.File{SHA256: file.SHA256})
+	}
+}
+
+// showRunning makes a unit count as running while kubeadm's pod does its work. Such a unit has no
+// Unit.Started.
+func showRunning(facts fact.Set, name string) {
+	if unit, err := facts.Unit(name); err == nil && !unit.Running() {
+		facts.Put(fact.Key{Kind: fact.KindUnit, Name: name}, fact.Unit{LoadState: "loaded", ActiveState: "active", SubState: "running", UnitFileState: unit.UnitFileState})
+	}
+}
+
+func dropLines(facts fact.Set, condition string, drop func(string) bool) {
+	if lines, err := facts.Condition(condition); err == nil {
+		facts.Put(fact.Key{Kind: fact.KindCondition, Name: condition}, slices.DeleteFunc(slices.Clone(lines), drop))
+	}
+}
+
+// The method "hosts" returns the reached hosts whose facts satisfy a predicate, in inventory order.
+func (c Cluster) hosts(observed model.Observed, are func(fact.Set) bool) []string {
+	var names []string
+	for i := range c.Inventory.Hosts {
+		name := c.Inventory.Hosts[i].Name
+		if facts, ok := observed.Learnt(name); ok && are(facts) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func isImported(facts fact.Set) bool { return facts.Host.State.Imported != nil }
+
+func isPending(facts fact.Set) bool {
+	return isImported(facts) && slices.ContainsFunc(services, func(id resource.ID) bool { return isKubeadms(facts, id) })
+}
+
+// Imported returns the hosts that were imported and are not finalized yet.
+func (c Cluster) Imported(observed model.Observed) []string { return c.hosts(observed, isImported) }
+
+// Pending returns the hosts on which kubeadm's configuration still runs a service.
+func (c Cluster) Pending(observed model.Observed) []string { return c.hosts(observed, isPending) }

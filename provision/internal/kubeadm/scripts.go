@@ -1,0 +1,189 @@
+// Package kubeadm builds the shell scripts that take over a host's services from kubeadm, return
+// them to kubeadm, and delete kubeadm's files. It runs nothing itself.
+//
+// The scripts restore files from the originals that a host saves before its first change (see
+// fact.OriginalsPath). Each script can run again after an interruption.
+package kubeadm
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/internal/service"
+	"github.com/kinstall/kinstall/provision/shell"
+)
+
+// The units that replace pods of kubeadm.
+const (
+	EtcdUnit  = "etcd.service"
+	ProxyUnit = "kube-proxy.service"
+)
+
+// MaskDropIn is a script that disables the kubelet's drop-in from the kubeadm package. A link in
+// /etc also masks the file after an upgrade of that package.
+var MaskDropIn = fmt.Sprintf("directory %s\nln -sfn /dev/null %s\n", path.Dir(resource.KubeadmDropIn), resource.KubeadmDropIn)
+
+// StopEtcdPod returns a script that stops kubeadm's etcd, and waits until it has closed its
+// database. It enables the unit first, so that the member starts again after a power loss.
+func StopEtcdPod(dataDir string) string {
+	return fmt.Sprintf(`systemctl enable --quiet -- %[1]s
+systemctl stop -- %[1]s
+rm -f -- %[2]s
+sync -- %[3]s
+if ! flock -w $((90 * ${timeout_factor:-1})) %[4]s true; then
+	echo "kubeadm's etcd pod does not stop; check the kubelet's log" >&2
+	exit 1
+fi
+`, EtcdUnit, resource.KubeadmEtcdManifest, plan.ManifestDirectory, shell.Quote(dataDir+"/member/snap/db"))
+}
+
+// StopAPIServer is a script that shortens the shutdown of kubeadm's API server. That server stops
+// listening at once, but then waits for its open watches until the kubelet kills it after 30 s. The
+// script kills it when its other requests have had time to finish. It needs
+// service.FindOldPodScript.
+var StopAPIServer = fmt.Sprintf(`if [ -n "$pod" ]; then
+	place
+	waited=0
+	while grep -qs ':%04X 0*:0000 0A ' /proc/net/tcp /proc/net/tcp6 && [ -d "$pod" ] && [ "$waited" -lt 400 ]; do sleep 0.1; waited=$((waited+1)); done
+	sleep 2
+	%sfi
+`, plan.APIServerPort, service.KillOldPod)
+
+// Restarted is the line that ReturnScript prints if it restarts the service.
+const Restarted = "restarted"
+
+// The constant functions defines the shell functions of the scripts that restore files.
+//
+// Containers remember the paths of the runc and the shim that started them. Where the host had no
+// such file, "restore" therefore leaves a script that runs the program from the host's package.
+const functions = `originals=/var/lib/kinstall/originals changed=
+saved() { awk -F '\t' -v kind="$1" -v name="$2" '$1 == kind && $2 == name { print $3; exit }' "$originals/list"; }
+listed() { awk -F '\t' -v kind="$1" -v value="$2" '$1 == kind && (value == "" || $3 == value) { print $2 }' "$originals/list"; }
+digest() { if [ -L "$1" ]; then readlink -- "$1"; elif [ -e "$1" ]; then sha256sum <"$1"; fi; }
+stage() { # FILE: creates $tmp, from which FILE can be replaced; the kubelet reads all files among its manifests
+	directory "${1%/*}"
+	staging=${1%/*}
+	temporary "${staging%/manifests}"; tmp=$made
+}
+replace() { mv -fT -- "$tmp" "$1"; tmp= changed=yes; relabel "$1"; sync -- "${1%/*}"; }
+forward() {
+	program=$(PATH=/usr/sbin:/usr/bin:/sbin:/bin; command -v "${1##*/}") || return 0
+	if [ ! -e "$1" ] || [ "$(head -c 2 -- "$1")" = '#!' ]; then return 0; fi
+	stage "$1"
+	printf '#!/bin/sh\n# Left by kinstall for running containers. You can delete it after a reboot.\nexec %s "$@"\n' "$program" >"$tmp"
+	chmod 0755 -- "$tmp"; sync -- "$tmp"
+	replace "$1"
+}
+restore() { # FILE: sets $changed if its content changes
+	case $(saved file "$1"):$1 in
+	none:/usr/local/sbin/runc | none:/usr/local/bin/containerd-shim-runc-v2) forward "$1" ;;
+	none:*) if [ -e "$1" ] || [ -L "$1" ]; then rm -f -- "$1"; changed=yes; fi ;;
+	kept:*)
+		if [ "$(digest "$originals/files$1")" != "$(digest "$1")" ]; then
+			stage "$1"
+			cp -a --remove-destination -- "$originals/files$1" "$tmp"
+			[ -L "$tmp" ] || sync -- "$tmp"
+			replace "$1"
+		elif [ ! -L "$1" ]; then
+			chown --reference="$originals/files$1" -- "$1"; chmod --reference="$originals/files$1" -- "$1"
+		fi
+		;;
+	esac
+}
+stop() {
+	if [ "$(systemctl show --property=LoadState --value -- "$1")" = loaded ]; then
+		systemctl disable --now --quiet -- "$1"
+		systemctl reset-failed -- "$1" 2>/dev/null || true
+	fi
+}
+need_image() { # MANIFEST: fails if the kubelet's garbage collection has removed the original pod's image
+	image=$(sed -n 's|^ *image: *"\{0,1\}\([^ "/]*\.[^ "/]*/[^ "]*\).*|\1|p' "$originals/files$1" | head -n 1)
+	if [ -n "$image" ] && images=$(ctr -n k8s.io images ls -q 2>/dev/null) && ! printf '%s\n' "$images" | grep -qxF -- "$image"; then
+		echo "kubeadm's image is no longer on the host; pull it first: crictl pull $image" >&2
+		exit 1
+	fi
+}
+`
+
+// ReturnScript returns a script that restores the given files, and runs a service as kubeadm
+// configured it. A service that already runs with these files is not restarted. For kube-proxy, the
+// script only stops the unit.
+func ReturnScript(id resource.ID, files []string, etcdDataDir string) string {
+	var b strings.Builder
+	b.WriteString(functions)
+	restore := func(files ...string) {
+		for _, file := range files {
+			b.WriteString("restore " + shell.Quote(file) + "\n")
+		}
+	}
+	switch name := id.Name(); {
+	case id.Kind() == resource.KindStaticPod:
+		pod := resource.StaticPod{Name: strings.TrimSuffix(path.Base(name), ".yaml"), Path: name}
+		fmt.Fprintf(&b, "need_image %s\n%s", shell.Quote(name), service.FindOldPodScript(pod, ""))
+		restore(slices.DeleteFunc(slices.Clone(files), func(file string) bool { return file == name })...)
+		b.WriteString("changed=\n")
+		restore(name)
+		fmt.Fprintf(&b, "if [ -n \"$changed\" ]; then\necho %s\n%sfi\n", Restarted, service.ReplacePodScript(pod))
+	case name == EtcdUnit:
+		// Keep etcd's binaries: the snapshots need them until the rollback is complete.
+		fmt.Fprintf(&b, "need_image %s\nstop %s\n", resource.KubeadmEtcdManifest, name)
+		fmt.Fprintf(&b, "set -- $(saved directory %[1]s)\nif [ $# -ge 2 ]; then chown -R -- \"$2\" %[1]s; fi\n", shell.Quote(etcdDataDir))
+		restore(slices.DeleteFunc(slices.Clone(files), func(file string) bool { return strings.HasPrefix(file, "/usr/local/bin/") })...)
+		restore(resource.KubeadmEtcdManifest)
+		b.WriteString(service.DaemonReload)
+	case name == ProxyUnit:
+		fmt.Fprintf(&b, "stop %s\n", name)
+		restore(files...)
+		b.WriteString(service.DaemonReload)
+	default:
+		restore(files...)
+		if name == plan.KubeletUnit {
+			restore(resource.KubeadmDropIn)
+		}
+		fmt.Fprintf(&b, "if [ -n \"$changed\" ] || ! systemctl is-active --quiet -- %s; then\necho %s\n%s%sfi\n",
+			shell.Quote(name), Restarted, service.DaemonReload, service.RestartScript(name, "restart", false, service.DaemonReload))
+	}
+	return b.String()
+}
+
+// StopUnits is a script that stops the units that kinstall added to a host.
+const StopUnits = functions + `for unit in $(listed unit none); do stop "$unit"; done
+`
+
+// Undo is a script that restores all original files of a host, and deletes kinstall's state last.
+// Unlike a reset, it deletes only empty directories, and keeps packages, kernel parameters and
+// firewall rules, because the cluster keeps running.
+const Undo = functions + `listed file '' | while IFS= read -r file; do restore "$file"; done
+systemctl daemon-reload
+listed directory '' | while IFS= read -r dir; do
+	set -- $(saved directory "$dir")
+	if [ $# -ge 2 ] && [ -d "$dir" ]; then chown -- "$2" "$dir"; chmod -- "$1" "$dir"; fi
+done
+{ listed directory none; listed parent none; } | sort -r | while IFS= read -r dir; do rmdir -- "$dir" 2>/dev/null || true; done
+for user in $(listed user none); do if getent passwd "$user" >/dev/null; then userdel -- "$user"; fi; done
+for group in $(listed group none); do if getent group "$group" >/dev/null; then groupdel -- "$group"; fi; done
+rm -rf -- /var/lib/kinstall
+`
+
+// FinalizeScript returns a script that deletes the given files, except those that a static pod
+// uses. It also deletes the saved copies of the cluster's files, and lists these files as created
+// by kinstall. A later reset then removes the cluster instead of restoring kubeadm's.
+func FinalizeScript(files []string, etcdDataDir string) string {
+	return fmt.Sprintf(`for file in %[1]s; do
+	grep -rqsF -- "$file" %[2]s || rm -f -- "$file"
+done
+originals=%[3]s
+temporary "$originals"; tmp=$made
+data=%[4]s awk -F '\t' -v OFS='\t' '
+	($1 == "file" || $1 == "directory") && ($2 ~ /^\/(etc\/kubernetes|var\/lib\/kubelet)(\/|$)/ || $2 == ENVIRON["data"]) { $3 = "none" }
+	{ print }' "$originals/list" >"$tmp"
+sync -- "$tmp"; mv -fT -- "$tmp" "$originals/list"; sync -- "$originals"
+tmp=
+rm -rf -- "$originals/files/etc/kubernetes" "$originals/files/var/lib/kubelet" /var/lib/kinstall/backup/etc/kubernetes
+`, shell.Join(files...), plan.ManifestDirectory, path.Dir(fact.OriginalsPath), shell.Quote(etcdDataDir))
+}
