@@ -1,0 +1,3 @@
+host "songshan" {
+  address = "10.88.0.15"
+}

@@ -1,0 +1,3 @@
+host "huashan" {
+  address = "10.88.0.14"
+}

@@ -1,0 +1,24 @@
+# Only the machines: kubeadm installs the cluster, and kinstall import writes its inventory.
+
+cluster "machines" {
+  version = "1.37.3"
+}
+
+network "routes" {}
+
+runtime "containerd" {
+  runc_version = "1.1.5" # the version in the mirror
+}
+
+host "shaolin" {
+  address = "10.88.0.11"
+  roles   = ["etcd", "master"]
+}
+
+host "wudang" {
+  address = "10.88.0.12"
+}
+
+host "emei" {
+  address = "10.88.0.13"
+}
