@@ -315,6 +315,10 @@ func applyFlags() []cli.Flag {
 		&cli.DurationFlag{Name: "confirm-timeout", Value: fleet.DefaultConfirmTimeout, Usage: "`DURATION` how long a host waits for a new connection before it rolls back a change marked (auto-rollback) (default 1m0s)"},
 		stepTimeoutFlag(),
 		&cli.BoolFlag{Name: "json", Usage: "print the plan and the progress as one JSON object per line (docs/reference/plan-json.md); requires -yes"},
-		&cli.DurationFlag{Name: "lock-timeout", Usage: "`DURATION` how long to wait for another apply to finish, such as 90s or 10m (default: fail immediately)", Action: notNegative("lock-timeout")},
+		lockTimeoutFlag(),
 	}
+}
+
+func lockTimeoutFlag() cli.Flag {
+	return &cli.DurationFlag{Name: "lock-timeout", Usage: "`DURATION` how long to wait for another apply to finish, such as 90s or 10m (default: fail immediately)", Action: notNegative("lock-timeout")}
 }

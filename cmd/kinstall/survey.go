@@ -40,6 +40,7 @@ type request struct {
 	resetOptions
 	reboot *plan.RebootOptions    // nil unless the command is reboot
 	lock   func() ([]byte, error) // if not nil, supplies the lock file's content instead of the file on disk
+	ends   plan.TakeoverEnd       // how to end a takeover from kubeadm; "" for an ordinary plan
 
 	availability bool // warn about single points of failure
 }
@@ -238,6 +239,9 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 	}
 	if r.rotate != "" {
 		p = p.Rotate(r.rotate)
+	}
+	if r.ends != "" {
+		p = p.EndTakeover(r.ends)
 	}
 	var snapshots provision.Snapshots
 	if r.restore != nil {
