@@ -190,7 +190,7 @@ func (a *app) dispatch(ctx context.Context, args []string) error {
 		DisableSliceFlagSeparator: true, // variable values may contain commas
 		ExitErrHandler:            func(*cli.Context, error) {},
 		Commands: []*cli.Command{
-			a.initCommand(), a.validateCommand(), a.planCommand(), a.showCommand(), a.graphCommand(), a.explainCommand(), a.applyCommand(), a.statusCommand(), a.approveCommand(), a.backupCommand(), a.restoreCommand(), a.recoverCommand(), a.rotateCommand(), a.rebootCommand(), a.resetCommand(), a.kubeconfigCommand(), a.bundleCommand(), a.completionCommand(), a.manCommand(), a.versionCommand(),
+			a.initCommand(), a.importCommand(), a.validateCommand(), a.planCommand(), a.showCommand(), a.graphCommand(), a.explainCommand(), a.applyCommand(), a.statusCommand(), a.approveCommand(), a.backupCommand(), a.restoreCommand(), a.recoverCommand(), a.rotateCommand(), a.rebootCommand(), a.resetCommand(), a.kubeconfigCommand(), a.bundleCommand(), a.completionCommand(), a.manCommand(), a.versionCommand(),
 		},
 	}
 	for _, c := range root.Commands {

@@ -93,3 +93,7 @@ func recordedSSH(s *inventory.SSH, r fact.HostRecord) {
 	s.Defaulted.Become = s.Defaulted.Become && s.Defaulted.User
 	s.Address, s.Port, s.User, s.Become, s.Fingerprint = r.SSHAddress, r.Port, r.User, r.Become, r.HostKey
 }
+
+// Target returns the SSH connection settings for a host that belongs to no fleet. The SSH
+// configuration may be nil.
+func Target(config *ssh.Config, host inventory.Host) ssh.Target { return targetBy(config, host) }

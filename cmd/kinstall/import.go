@@ -1,0 +1,300 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/mitchellh/go-wordwrap"
+	"github.com/urfave/cli/v2"
+
+	"github.com/kinstall/kinstall/internal/english"
+	"github.com/kinstall/kinstall/internal/kubeadm/convert"
+	"github.com/kinstall/kinstall/internal/kubeadm/discover"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/render"
+	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/pki"
+	"github.com/kinstall/kinstall/provision/ssh"
+)
+
+func (a *app) importCommand() *cli.Command {
+	return &cli.Command{
+		Name: "import", ArgsUsage: "[USER@]HOST[:PORT]",
+		Usage: "write an inventory for a running kubeadm cluster",
+		Description: `
+Read a running kubeadm cluster, and write its inventory, lock file and pki
+directory. HOST is a control-plane node. The command connects to all nodes over
+SSH, and changes nothing on them. It never overwrites a file.
+
+If the inventory can't express a part of the cluster, the command lists all such
+parts and writes nothing. docs/reference/import.md describes what is kept.`,
+		UsageText: `
+  kinstall import root@10.0.0.11
+  kinstall import -out prod/inventory.hcl -ssh-key ~/.ssh/prod debian@cp1
+  kinstall import -settings site.hcl -ignore runtime.version root@10.0.0.11`,
+		Flags: joined([]cli.Flag{
+			&cli.StringFlag{Name: "out", Usage: "`FILE` the inventory to write (default " + starterFile + ")"},
+			&cli.StringFlag{Name: "settings", Usage: "`FILE` inventory blocks to merge into the result, such as ssh and artifacts"},
+			&cli.StringSliceFlag{Name: "ignore", Usage: "`ID,…` accept these findings of an earlier run; can be repeated"},
+			&cli.StringFlag{Name: "ssh-key", Usage: "`FILE` private key for the login (default: the SSH agent)"},
+			&cli.StringFlag{Name: "known-hosts", Usage: "`FILE` file of host keys (default ~/.ssh/known_hosts)"},
+			&cli.StringFlag{Name: "bastion", Usage: "`[USER@]HOST[:PORT]` connect through this jump host"},
+			parallelismFlag(), trustFlag(), noColorFlag(),
+		}, becomeFlags()),
+		Action: a.importCluster,
+	}
+}
+
+func (a *app) importCluster(c *cli.Context) error {
+	out := cmp.Or(c.String("out"), starterFile)
+	file, err := filepath.Abs(out)
+	if err != nil {
+		return err
+	}
+	settings, err := a.importSettings(c)
+	if err != nil {
+		return err
+	}
+	if err := checkAbsent(out, inventory.LockPath(out)); err != nil {
+		return err
+	}
+	result, err := a.readKubeadm(c, file, settings)
+	if err != nil {
+		return err
+	}
+	empty, err := pki.Open(inventory.LockPath(file), pki.Options{}) // the path does not exist
+	if err != nil {
+		return err
+	}
+	result.Verify(file, inventory.Options{ReadFile: inventory.ReadFile, Env: a.environ, Now: a.now()}, empty)
+	if err := a.reportFindings(result.Findings, list(c.StringSlice("ignore"))); err != nil {
+		return err
+	}
+	if err := writeImport(file, result); err != nil {
+		return err
+	}
+	for _, note := range result.Notes {
+		a.printNotice("Note: " + render.Clean(note))
+	}
+	return a.print(fmt.Sprintf("Wrote %s, %s and the cluster's keys in %s. No host was changed.\nKeep the keys and secrets/ out of version control. Review the inventory, then:\n  kinstall plan %[1]s\n  kinstall apply %[1]s\n",
+		out, inventory.LockPath(out), nameFrom(filepath.Dir(file), result.PKIDir)))
+}
+
+func (a *app) importSettings(c *cli.Context) (*convert.Settings, error) {
+	if c.NArg() != 1 {
+		return nil, usageError("for example: kinstall import root@10.0.0.11", "kinstall import: expected one control-plane node, got %d arguments", c.NArg())
+	}
+	login, err := parseLogin(c.Args().First())
+	if err != nil {
+		return nil, err
+	}
+	if c.IsSet("bastion") {
+		bastion, err := parseLogin(c.String("bastion"))
+		if err != nil {
+			return nil, err
+		}
+		login.Bastion = &bastion
+	}
+	// Relative paths in an inventory start at the inventory, and not at the working directory.
+	for flag, field := range map[string]*string{"ssh-key": &login.KeyFile, "known-hosts": &login.KnownHosts} {
+		if *field = c.String(flag); *field != "" && !strings.HasPrefix(*field, "~/") {
+			if *field, err = filepath.Abs(*field); err != nil {
+				return nil, err
+			}
+		}
+	}
+	name, content := c.String("settings"), []byte(nil)
+	if name != "" {
+		if content, err = inventory.ReadFile(name); err != nil {
+			return nil, fmt.Errorf("kinstall import: -settings: %w", err)
+		}
+	}
+	settings, diags := convert.ParseSettings(name, content, login)
+	return settings, a.diagnose(c, map[string]*hcl.File{name: {Bytes: content}}, diags)
+}
+
+func parseLogin(text string) (convert.Login, error) {
+	login := convert.Login{Address: text}
+	if i := strings.LastIndexByte(text, '@'); i >= 0 {
+		login.User, login.Address = text[:i], text[i+1:]
+	}
+	var port uint64 = 22
+	if host, portText, err := net.SplitHostPort(login.Address); err == nil {
+		if port, err = strconv.ParseUint(portText, 10, 16); err != nil {
+			port = 0
+		}
+		login.Address, login.Port = host, int(port)
+	}
+	if login.Address = strings.Trim(login.Address, "[]"); login.Address == "" || port == 0 {
+		return login, usageError("for example: root@10.0.0.11 or debian@cp1.example.com:2222", "kinstall import: %q is not [USER@]HOST[:PORT]", text)
+	}
+	return login, nil
+}
+
+// readKubeadm connects to all nodes, and converts the cluster.
+func (a *app) readKubeadm(c *cli.Context, file string, settings *convert.Settings) (*convert.Result, error) {
+	become, err := a.becomePassword(c)
+	if err != nil {
+		return nil, err
+	}
+	defer a.enter(remote)()
+	config := sshConfig(a.printNotice)
+	dialer := ssh.NewDialer(ssh.Options{TrustOnFirstUse: c.Bool("trust-on-first-use"), OnTrust: a.printNotice, OnPanic: a.fault, BecomePassword: become})
+	var mu sync.Mutex
+	var clients []*ssh.Client
+	defer func() {
+		for _, client := range clients {
+			_ = client.Close()
+		}
+		_ = dialer.Close()
+	}()
+	connect := func(ctx context.Context, name string, address netip.Addr) (discover.Connection, error) {
+		host, err := a.importedHost(file, settings.Connection(name))
+		if err != nil {
+			return nil, err
+		}
+		host.Name, host.Address = cmp.Or(name, host.SSH.Address), address
+		client, err := dialer.Dial(ctx, fleet.Target(config, host))
+		if err != nil {
+			hint := ssh.Hint(err) + "\nto set the SSH address or port of one node, add host \"NODE\" { ssh { … } } to a -settings file"
+			return nil, orInterrupted(ctx, &exitError{code: exitUnreachable, err: err, hint: strings.TrimSpace(hint)})
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		clients = append(clients, client)
+		return client, nil
+	}
+	defer a.status("Reading the cluster …")()
+	return discover.Reader{Connect: connect, Settings: settings, Parallelism: cmp.Or(c.Int("parallelism"), fleet.DefaultParallelism)}.Read(c.Context)
+}
+
+// importedHost loads an inventory that has one host, as if its text were in file.
+func (a *app) importedHost(file string, text []byte) (inventory.Host, error) {
+	inv, _, diags := inventory.Load(file, inventory.Options{Env: a.environ, ReadFile: func(path string) ([]byte, error) {
+		if path == file {
+			return text, nil
+		}
+		return inventory.ReadFile(path)
+	}})
+	if inv != nil {
+		return inv.Hosts[0], nil
+	}
+	var problems []string
+	for _, d := range diags {
+		if d.Severity == hcl.DiagError {
+			problems = append(problems, d.Summary+": "+d.Detail)
+		}
+	}
+	return inventory.Host{}, usageError("check the command line, and the ssh blocks of the -settings file", "the SSH settings are invalid:\n%s", strings.Join(problems, "\n"))
+}
+
+// reportFindings lists the findings that the user has not accepted, and fails if there are any.
+func (a *app) reportFindings(findings []convert.Finding, ignored []string) error {
+	for _, id := range ignored {
+		if !slices.ContainsFunc(findings, func(f convert.Finding) bool { return f.ID == id }) {
+			a.printNotice(fmt.Sprintf("Warning: -ignore %s matches no finding.", render.Clean(id)))
+		}
+	}
+	open := slices.DeleteFunc(slices.Clone(findings), func(f convert.Finding) bool { return f.ID != "" && slices.Contains(ignored, f.ID) })
+	if len(open) == 0 {
+		return nil
+	}
+	for _, f := range open {
+		lines := []string{f.Text}
+		if n := len(f.Hosts); n > 5 {
+			lines = append(lines, fmt.Sprintf("Nodes: %s and %d more", strings.Join(f.Hosts[:5], ", "), n-5))
+		} else if n > 0 {
+			lines = append(lines, "Nodes: "+strings.Join(f.Hosts, ", "))
+		}
+		lines = append(lines, "What to do: "+f.Remedy)
+		if f.ID != "" {
+			lines = append(lines, "To accept: -ignore "+f.ID)
+		}
+		width, _ := a.dimensions()
+		for i, line := range lines {
+			if lines[i] = render.Clean(line); a.errTerminal {
+				lines[i] = wordwrap.WrapString(lines[i], uint(max(width, 40)-2))
+			}
+		}
+		fmt.Fprintf(a.err, "- %s\n\n", strings.ReplaceAll(strings.Join(lines, "\n"), "\n", "\n  "))
+	}
+	return usageError("resolve or accept each finding above, then run the command again; see docs/reference/import.md",
+		"the import has %s; nothing was written, and no host was changed", english.Count(len(open), "finding"))
+}
+
+func checkAbsent(paths ...string) error {
+	for _, path := range paths {
+		if _, err := os.Lstat(path); err == nil {
+			return usageError("use -out with a file in a new directory", "%s already exists and was not overwritten; nothing was written", path)
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+// writeImport creates all files of an import, or none of them.
+func writeImport(file string, result *convert.Result) (err error) {
+	files := map[string]convert.File{inventory.LockPath(file): {Content: result.Lock}}
+	for name, f := range result.Files {
+		files[filepath.Join(filepath.Dir(file), name)] = f
+	}
+	for name, f := range result.PKI {
+		files[filepath.Join(result.PKIDir, name)] = f
+	}
+	var paths []string
+	for path := range files {
+		paths = append(paths, path)
+	}
+	slices.Sort(paths)
+	paths, files[file] = append(paths, file), convert.File{Content: result.Inventory} // an inventory means that the import is complete
+	if err := checkAbsent(append([]string{result.PKIDir}, paths...)...); err != nil {
+		return err
+	}
+	var created []string
+	defer func() {
+		for i := len(created) - 1; err != nil && i >= 0; i-- {
+			_ = os.Remove(created[i])
+		}
+	}()
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return err
+	}
+	for _, path := range paths {
+		mode, dirMode, dir := fs.FileMode(0o644), fs.FileMode(0o755), filepath.Dir(path)
+		if files[path].Secret {
+			mode, dirMode = 0o600, 0o700
+		}
+		if dir == result.PKIDir {
+			dirMode = 0o700
+		}
+		if checkAbsent(dir) == nil {
+			if err := os.MkdirAll(dir, dirMode); err != nil {
+				return err
+			}
+			created = append(created, dir)
+		}
+		f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+		if err != nil {
+			return err
+		}
+		created = append(created, path)
+		_, err = f.Write(files[path].Content)
+		if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
