@@ -43,7 +43,7 @@ func (c *converter) containerd(n *node, r *nodeRuntime) {
 	maps.DeleteFunc(config, func(key string, value any) bool {
 		// An empty value has no effect unless it replaces a default.
 		text := fmt.Sprint(value)
-		return text == "map[]" || defaults[key] == nil && slices.Contains([]string{"", "0", "false", "[]"}, text)
+		return text == "map[]" || len(defaults) > 0 && defaults[key] == nil && slices.Contains([]string{"", "0", "false", "[]"}, text)
 	})
 	if len(defaults) == 0 {
 		c.note("containerd did not print its default configuration, so runtime.settings may repeat defaults.")

@@ -109,6 +109,9 @@ func (c *converter) endpoint() {
 		host, port = strings.Trim(c.kubeadm.ControlPlaneEndpoint, "[]"), strconv.Itoa(inventory.APIPort)
 	}
 	c.clusterSection().set("endpoint", net.JoinHostPort(strings.ToLower(host), port))
+	if host == c.settings.login.Address && len(c.masters) > 1 {
+		c.settings.entry = "" // a virtual IP is not the SSH address of one node
+	}
 	// Without the block, kinstall would map the endpoint's name to the only control-plane node.
 	if len(c.masters) == 1 && port != strconv.Itoa(inventory.APIPort) {
 		c.tree.child("load_balancer", "external").required = true

@@ -50,7 +50,9 @@ func parsePod(content []byte) (*pod, error) {
 		return nil, errors.New("the file is not the manifest of a pod")
 	}
 	container := p.Spec.Containers[0]
-	p.command = slices.Concat(container.Command, container.Args)
+	for _, word := range slices.Concat(container.Command, container.Args) {
+		p.command = append(p.command, strings.ReplaceAll(word, "$$", "$")) // as the kubelet does
+	}
 	p.flags, p.odd = parseFlags(p.command)
 	for _, m := range container.VolumeMounts {
 		for _, v := range p.Spec.Volumes {
@@ -135,7 +137,7 @@ func (c *converter) checkPod(n *node, component string, p *pod) {
 	if !slices.ContainsFunc(n.Commands, func(running []string) bool {
 		return len(running) > 0 && len(p.command) > 0 && slices.Equal(running[1:], p.command[1:])
 	}) {
-		c.refuse(n, "Wait until the kubelet has started the pod, or repair the manifest.", "No process runs with the flags of %s.", manifestPath(component))
+		c.refuse(n, "Wait until the kubelet has started the pod, or repair the manifest. Replace each $(VARIABLE) in it with the value.", "No process runs with the flags of %s.", manifestPath(component))
 	}
 	differences := podDifferences(p.Spec, leaves{
 		"hostNetwork": true, "priority": int64(2000001000), "priorityClassName": "system-node-critical",

@@ -23,7 +23,7 @@ func (c *converter) registries(n *node, b *block, config, defaults leaves) {
 	if _, version := runtimeOf(n); directories == "" && len(inline) == 0 && inventory.CompareVersions(version, "2.0.0") >= 0 {
 		directories = cmp.Or(defaults.text(at(table, "config_path")), certsDir+":/etc/docker/certs.d")
 	}
-	converted, authorities := &block{}, map[*block][]byte{}
+	converted, cas := &block{}, map[*block][]byte{}
 	for dir := range strings.SplitSeq(directories, ":") {
 		for _, name := range n.stat(dir).Names {
 			if converted.find("registry", name) != nil {
@@ -31,7 +31,7 @@ func (c *converter) registries(n *node, b *block, config, defaults leaves) {
 			}
 			registry := converted.child("registry", name)
 			ca, ok := convertHosts(n, path.Join(dir, name), registry)
-			if authorities[registry] = ca; !ok {
+			if cas[registry] = ca; !ok {
 				config[at(table, "config_path")] = directories
 				c.note("Registry blocks can't express %s. containerd keeps reading %s, but kinstall does not manage it. Provide it on each new node.", path.Join(dir, name), directories)
 			}
@@ -40,7 +40,7 @@ func (c *converter) registries(n *node, b *block, config, defaults leaves) {
 	unmanaged := config[at(table, "config_path")] != nil
 	if !unmanaged {
 		for _, registry := range converted.blocks {
-			if ca := authorities[registry]; ca != nil {
+			if ca := cas[registry]; ca != nil {
 				registry.set("ca_file", c.save(registry.label+"-ca.pem", ca, false))
 			}
 			b.blocks = append(b.blocks, registry)

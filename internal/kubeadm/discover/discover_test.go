@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -225,6 +226,25 @@ func TestDocker(t *testing.T) {
 		h.write("etc/docker/daemon.json", `{"exec-opts": ["native.cgroupdriver=systemd"], "log-opts": {"max-size": "100m"}, "data-root": "/srv/docker"}`)
 	}
 	check(t, must(c.read("")), nil, `runtime "docker" { package = "docker-ce" cri_dockerd_version = "0.3.24" log_max_size = "100m" settings = { data-root = "/srv/docker" } }`)
+}
+
+// Most guides save the complete default configuration, and then change one line.
+func TestContainerdDefaultsAreOmitted(t *testing.T) {
+	archives, _ := filepath.Glob(filepath.Join(must(os.UserCacheDir()), "kinstall/lab/mirror/github.com/containerd/containerd/releases/download/*/*-amd64.tar.gz"))
+	if len(archives) == 0 {
+		t.Skip("needs containerd in the lab's mirror")
+	}
+	c := newCluster(t, "1.36", 1, podSubnet, nil)
+	dir := t.TempDir()
+	must(exec.Command("tar", "-C", dir, "-xzf", archives[0], "bin/containerd").Output())
+	defaults := string(must(exec.Command(dir+"/bin/containerd", "config", "default").Output()))
+	for _, h := range c.hosts {
+		h.write("defaults.toml", defaults)
+		h.write("etc/containerd/config.toml", defaults)
+		h.replace("etc/containerd/config.toml", "SystemdCgroup = false", "SystemdCgroup = true")
+		h.write("etc/containerd/conf.d/debug.toml", "[debug]\nlevel = 'debug'\n")
+	}
+	check(t, must(c.read("")), nil, `settings = { debug = { level = "debug" } } }`)
 }
 
 // The comparison with the compiled plan finds a value that is lost after the conversion.
