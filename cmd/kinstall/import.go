@@ -31,7 +31,7 @@ import (
 
 func (a *app) importCommand() *cli.Command {
 	return &cli.Command{
-		Name: "import", ArgsUsage: "[USER@]HOST[:PORT]",
+		Name: "import", ArgsUsage: "[USER@]HOST[:PORT] | FILE",
 		Usage: "write an inventory for a running kubeadm cluster",
 		Description: `
 Read a running kubeadm cluster, and write its inventory, lock file and pki
@@ -39,11 +39,17 @@ directory. HOST is a control-plane node. The command connects to all nodes over
 SSH, and changes nothing on them. It never overwrites a file.
 
 If the inventory can't express a part of the cluster, the command lists all such
-parts and writes nothing. docs/reference/import.md describes what is kept.`,
+parts and writes nothing. docs/reference/import.md describes what is kept.
+
+'kinstall apply' then takes over the nodes. With -rollback or -finalize, the
+argument is the imported inventory, and the command returns the cluster to
+kubeadm or deletes kubeadm's files. See docs/guides/migrate-from-kubeadm.md.`,
 		UsageText: `
   kinstall import root@10.0.0.11
   kinstall import -out prod/inventory.hcl -ssh-key ~/.ssh/prod debian@cp1
-  kinstall import -settings site.hcl -ignore runtime.version root@10.0.0.11`,
+  kinstall import -settings site.hcl -ignore runtime.version root@10.0.0.11
+  kinstall import -rollback inventory.hcl
+  kinstall import -finalize inventory.hcl`,
 		Flags: joined([]cli.Flag{
 			&cli.StringFlag{Name: "out", Usage: "`FILE` the inventory to write (default " + starterFile + ")"},
 			&cli.StringFlag{Name: "settings", Usage: "`FILE` inventory blocks to merge into the result, such as ssh and artifacts"},
@@ -52,12 +58,17 @@ parts and writes nothing. docs/reference/import.md describes what is kept.`,
 			&cli.StringFlag{Name: "known-hosts", Usage: "`FILE` file of host keys (default ~/.ssh/known_hosts)"},
 			&cli.StringFlag{Name: "bastion", Usage: "`[USER@]HOST[:PORT]` connect through this jump host"},
 			parallelismFlag(), trustFlag(), noColorFlag(),
-		}, becomeFlags()),
+		}, becomeFlags(), takeoverFlags()),
 		Action: a.importCluster,
 	}
 }
 
 func (a *app) importCluster(c *cli.Context) error {
+	if end, err := takeoverEnd(c); err != nil {
+		return err
+	} else if end != "" {
+		return a.endTakeover(c, end)
+	}
 	out := cmp.Or(c.String("out"), starterFile)
 	file, err := filepath.Abs(out)
 	if err != nil {
