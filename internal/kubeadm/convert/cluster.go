@@ -42,8 +42,6 @@ const (
 	ContainerdDefaults = "containerd-defaults"
 	RuncVersion        = "runc-version"
 	CNIVersion         = "cni-version"
-	DockerPackage      = "docker-package"
-	CRIDockerdVersion  = "cri-dockerd-version"
 )
 
 // Process is the command line and the environment of a process.

@@ -94,7 +94,7 @@ func (c *converter) kubelet(n *node) (args, settings leaves) {
 		c.tree.child("preparation", "").set("swap", "keep")
 	}
 	switch endpoint := cmp.Or(take(flags, "container-runtime-endpoint"), settings.text("containerRuntimeEndpoint")); strings.TrimPrefix(strings.TrimPrefix(endpoint, "unix://"), "/var") {
-	case "", "/run/containerd/containerd.sock", "/run/cri-dockerd.sock":
+	case "", "/run/containerd/containerd.sock":
 	default:
 		c.refuse(n, "Use the runtime's default socket.", "The kubelet uses the runtime at %s.", endpoint)
 	}

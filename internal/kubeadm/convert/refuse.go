@@ -76,7 +76,7 @@ func CheckNodes(nodes []corev1.Node) error {
 			fail("Kubernetes %s is not supported; use kubeadm to upgrade to one of %s", info.KubeletVersion, strings.Join(supported, ", "))
 		}
 		switch runtime, _, _ := strings.Cut(info.ContainerRuntimeVersion, "://"); runtime {
-		case inventory.RuntimeContainerd, inventory.RuntimeDocker:
+		case inventory.RuntimeContainerd:
 		case "cri-o":
 			fail("CRI-O is not supported; move the node to containerd first")
 		default:

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -27,32 +26,20 @@ func runtimeOf(n *node) (kind, version string) {
 const containerdLTS = "2.3.8"
 
 func (c *converter) runtimes() {
-	kind := c.agreed(c.nodes, "", "The container runtime", func(n *node) string { kind, _ := runtimeOf(n); return kind })
+	const kind = inventory.RuntimeContainerd // CheckNodes refuses the others
 	b := c.tree.child("runtime", kind)
 	b.required = true
 	all := map[*node]nodeRuntime{}
 	var settings []leaves
 	for _, n := range c.nodes {
 		r := nodeRuntime{own: &block{kind: "runtime"}}
-		if own, _ := runtimeOf(n); own == inventory.RuntimeDocker {
-			c.docker(n, &r)
-		} else {
-			c.containerd(n, &r)
-		}
+		c.containerd(n, &r)
 		c.proxy(n, kind, r.own)
 		all[n], settings = r, append(settings, c.withoutSecrets(n, "runtime.settings", r.settings))
 	}
 	output := func(key string) func(*node) string { return func(n *node) string { return versionIn(n.Output[key]) } }
-	if kind == inventory.RuntimeDocker {
-		name := c.agreed(c.nodes, "runtime.package", "Docker's package", func(n *node) string { return strings.TrimSpace(n.Output[DockerPackage]) })
-		if b.setUnless("package", name, "docker.io"); name == "" {
-			b.set("version", c.newest("version", "Docker", func(n *node) string { _, version := runtimeOf(n); return version }))
-		}
-		b.set("cri_dockerd_version", c.newest("cri_dockerd_version", "cri-dockerd", output(CRIDockerdVersion)))
-	} else {
-		b.set("version", c.newest("version", "containerd", c.containerdVersion))
-		b.set("runc_version", c.newest("runc_version", "runc", output(RuncVersion)))
-	}
+	b.set("version", c.newest("version", "containerd", c.containerdVersion))
+	b.set("runc_version", c.newest("runc_version", "runc", output(RuncVersion)))
 	if version := output(CNIVersion)(c.nodes[0]); strings.HasPrefix(version, "1.") { // a CNI may install its own builds
 		b.set("cni_version", version)
 	}
@@ -149,35 +136,4 @@ func (c *converter) serviceFlags(n *node, service string, known ...string) map[s
 		}
 	}
 	return flags
-}
-
-func (c *converter) docker(n *node, r *nodeRuntime) {
-	flags := c.serviceFlags(n, "docker", "H", "containerd", "config-file")
-	shim := "cri-docker"
-	if _, runs := n.Services["cri-dockerd"]; runs {
-		shim = "cri-dockerd"
-	}
-	r.sandbox = c.serviceFlags(n, shim, "container-runtime-endpoint", "network-plugin", "pod-infra-container-image")["pod-infra-container-image"]
-	file := cmp.Or(flags["config-file"], "/etc/docker/daemon.json")
-	content, _ := n.read(file)
-	settings, ok := parseLeaves(content)
-	if !ok {
-		c.refuse(n, "Repair the file.", "%s is not valid JSON.", file)
-	}
-	r.settings = settings
-	r.own.setUnless("cgroup_driver", cmp.Or(n.flags["cgroup-driver"], n.kubelet.text("cgroupDriver"), "cgroupfs"), "systemd")
-	if options, _ := settings["exec-opts"].([]any); len(options) == 1 && strings.Contains(settings.text("exec-opts"), "native.cgroupdriver=") {
-		delete(settings, "exec-opts")
-	}
-	if settings.take("live-restore") == "false" {
-		r.own.set("live_restore", false)
-	}
-	r.own.setUnless("log_max_size", settings.take(at("log-opts", "max-size")), "10m")
-	if files, err := strconv.Atoi(settings.take(at("log-opts", "max-file"))); err == nil {
-		r.own.set("log_max_file", files)
-	}
-	if mirrors := c.withoutSecrets(n, "runtime.settings", leaves{"registry-mirrors": settings["registry-mirrors"]})["registry-mirrors"]; mirrors != nil {
-		r.own.child("registry", inventory.DockerHub).set("mirrors", mirrors)
-	}
-	delete(settings, "registry-mirrors")
 }

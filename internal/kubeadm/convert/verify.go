@@ -158,7 +158,7 @@ func (b *block) remove(p place) bool {
 	case slices.Contains([]string{"mount", "registry", "stub", "proxy"}, b.kind):
 		parent.blocks = slices.DeleteFunc(parent.blocks, func(inner *block) bool { return inner == b })
 		return true
-	case len(p.keys) == 1 && slices.Contains([]string{"runc_version", "cni_version", "cri_dockerd_version", "sandbox_image", "key_algorithm", "cert_validity", "ca_validity", "replicas"}, p.keys[0]),
+	case len(p.keys) == 1 && slices.Contains([]string{"runc_version", "cni_version", "sandbox_image", "key_algorithm", "cert_validity", "ca_validity", "replicas"}, p.keys[0]),
 		len(p.keys) > 1 && slices.Contains([]string{"args", "settings", "labels"}, p.keys[0]):
 		return removeKey(b.values, p.keys)
 	}

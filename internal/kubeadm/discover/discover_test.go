@@ -211,23 +211,6 @@ func TestDualStack(t *testing.T) {
 	check(t, must(c.read("")), nil, `pod_cidr_v6 = "fd00:10:244::/56"`, `service_cidr_v6 = "fd00:10:96::/112"`, `address_v6 = "fd00::2"`, `pod_subnet_v6 = "fd00:10:244:2::/64"`)
 }
 
-func TestDocker(t *testing.T) {
-	c := newCluster(t, "1.36", 1, podSubnet, nil)
-	for i, n := range c.nodes {
-		c.nodes[i].Status.NodeInfo.ContainerRuntimeVersion = "docker://28.5.1"
-		h := c.hosts[n.Name]
-		h.write("bin/systemctl", "#!/bin/sh\ncase $4 in kubelet.service) echo 1;; docker.service) echo 3;; cri-docker.service) echo 4;; *) echo 0;; esac\n")
-		h.write("bin/dpkg", "#!/bin/sh\necho docker-ce: /usr/bin/dockerd\n")
-		h.write("proc/3/cmdline", "dockerd\x00-H\x00fd://\x00")
-		h.write("proc/4/cmdline", "cri-dockerd\x00--container-runtime-endpoint\x00fd://\x00")
-		h.write("proc/3/environ", "")
-		h.write("proc/4/environ", "")
-		h.write("proc/4/exe", "#!/bin/sh\necho cri-dockerd 0.3.24\n")
-		h.write("etc/docker/daemon.json", `{"exec-opts": ["native.cgroupdriver=systemd"], "log-opts": {"max-size": "100m"}, "data-root": "/srv/docker"}`)
-	}
-	check(t, must(c.read("")), nil, `runtime "docker" { package = "docker-ce" cri_dockerd_version = "0.3.24" log_max_size = "100m" settings = { data-root = "/srv/docker" } }`)
-}
-
 // Most guides save the complete default configuration, and then change one line.
 func TestContainerdDefaultsAreOmitted(t *testing.T) {
 	archives, _ := filepath.Glob(filepath.Join(must(os.UserCacheDir()), "kinstall/lab/mirror/github.com/containerd/containerd/releases/download/*/*-amd64.tar.gz"))

@@ -38,7 +38,7 @@ entry() {
 const inspection = `
 PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/sbin
 uname -n | record hostname -
-for unit in kubelet containerd docker cri-docker cri-dockerd; do
+for unit in kubelet containerd; do
 	pid=$(systemctl show --property=MainPID --value "$unit.service" 2>/dev/null) || continue
 	p=$root/proc/$pid
 	[ "${pid:-0}" != 0 ] && [ -e "$p/cmdline" ] || continue
@@ -48,10 +48,6 @@ for unit in kubelet containerd docker cri-docker cri-dockerd; do
 	containerd)
 		"$p/exe" config default 2>/dev/null | record output ` + convert.ContainerdDefaults + `
 		runc --version 2>/dev/null | record output ` + convert.RuncVersion + ` ;;
-	docker)
-		exe=$(readlink "$p/exe")
-		{ dpkg -S "$exe" | cut -d: -f1; rpm -qf "$exe" >/dev/null && rpm -qf --qf '%{NAME}' "$exe"; } 2>/dev/null | record output ` + convert.DockerPackage + ` ;;
-	cri-docker*) "$p/exe" --version 2>&1 | record output ` + convert.CRIDockerdVersion + ` ;;
 	esac
 done
 "$root/opt/cni/bin/bridge" </dev/null 2>&1 | record output ` + convert.CNIVersion + `
