@@ -142,8 +142,15 @@ test-vm: export KINSTALL_TESTS = vm
 test-vm: build ## test on virtual machines: cgroup v2, AppArmor, SELinux, kernel modules, power cuts, Docker and Vagrant (90 minutes without KVM)
 	$(E2E) -timeout 5h -run '^TestVM' ./e2e
 
+.PHONY: test-import
+test-import: export KINSTALL_TESTS = import
+test-import: build ## import clusters that kubeadm installed, then take over, grow, upgrade and roll them back (40 minutes)
+	. .ci/go-toolchain && bin/lab components
+	KINSTALL_E2E=required; export KINSTALL_E2E; $(E2E) ./internal/kubeadm/...
+	$(E2E) -run '^TestImport' ./e2e
+
 .PHONY: test-all
-test-all: test test-networks test-changes test-access test-operations test-addons test-earlier test-packages test-distributions test-states test-availability test-examples test-vm test-faults ## run all of the tests above, and test-faults (9 hours)
+test-all: test test-networks test-changes test-access test-operations test-addons test-earlier test-packages test-distributions test-states test-availability test-examples test-vm test-import test-faults ## run all of the tests above, and test-faults (9 hours)
 
 .PHONY: test-faults
 test-faults: ## inject a kill, disconnect, power failure, full disk or lost lock between any two script commands, then apply again; updates docs/concepts/reliability.md (30 minutes)
