@@ -105,6 +105,25 @@ func TestPhasesOfChanges(t *testing.T) {
 	}
 }
 
+// New API servers wait for the certificates that add a VIP, so those must not wait for the servers.
+func TestGrowingWithAVIP(t *testing.T) {
+	one := draft{masters: 1, workers: 1, runtime: "containerd", network: "\"routes\" {}", minor: 35, kubernetes: 2, etcd: 7}
+	three := one
+	three.masters, three.balancers, three.vip = 3, 3, true
+	p := compileWith(t, loadDraft(t, three), modelCA())
+	delta := p.Diff(living(t, loadDraft(t, one)).observe(p))
+	id := NewStepID("master-0", resource.Certificate{Path: APIServerCertificate}.ID())
+	for _, node := range delta.Graph() {
+		if step := node.Items[len(node.Items)-1].Step; node.Turn != nil && step.ID() == id {
+			if len(step.Rollout.Before) > 0 {
+				t.Errorf("%s waits for %v", id, step.Rollout.Before)
+			}
+			return
+		}
+	}
+	t.Errorf("%s has no rolling update", id)
+}
+
 // TestPhasesAreDocumented checks the table in docs/guides/changing.md against the phases.
 func TestPhasesAreDocumented(t *testing.T) {
 	number := func(phases []*order.Phase, p *order.Phase) string {

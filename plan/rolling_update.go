@@ -90,7 +90,7 @@ func (d *Delta) turns() []Turn {
 		if !model.NeedsRollingUpdate(step, facts, up, living[step.Rollout.Group]) {
 			continue
 		}
-		d.Items[i].Step.Rollout = d.withOldPorts(d.withoutUnreadyNode(step))
+		d.Items[i].Step.Rollout = d.withoutNewPeers(step, d.withOldPorts(d.withoutUnreadyNode(step)))
 		turn := Turn{Step: step.ID(), Group: step.Rollout.Group, Down: !up, Unchanged: change.Action == resource.Verify}
 		claim := func(id StepID) {
 			if part := items[id]; part != nil && !claimed[id] && model.IsPart(*part, facts) {
@@ -220,6 +220,20 @@ func (d *Delta) withoutUnreadyNode(step Step) *Rollout {
 	}
 	rest := *step.Rollout
 	rest.After = slices.DeleteFunc(slices.Clone(rest.After), func(c resource.Check) bool { return c.Kind == resource.CheckNode && c.Host == step.Host })
+	return &rest
+}
+
+// withoutNewPeers removes the checks of API servers that are not installed yet from the update of a
+// serving certificate. These servers may wait for that update, for example if it adds a VIP.
+func (d *Delta) withoutNewPeers(step Step, r *Rollout) *Rollout {
+	if _, certificate := step.Resource.(resource.Certificate); !certificate {
+		return r
+	}
+	rest := *r
+	rest.Before = slices.DeleteFunc(slices.Clone(r.Before), func(g resource.Gate) bool {
+		facts, known := d.Observed.Learnt(g.Host)
+		return known && !model.WasHealthy(step.Resource, facts)
+	})
 	return &rest
 }
 
