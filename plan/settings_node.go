@@ -143,7 +143,12 @@ func (c settingsCheck) runtimeChanges(host string, facts fact.Set) []settingChan
 	current, wanted := decode(text), decode(c.planned(host, file))
 	var changes []settingChange
 	for _, key := range keys {
-		value := func(config map[string]any) string { return cmp.Or(nestedValue(config, key.path...), key.fallback) }
+		value := func(config map[string]any) string {
+			if key.path[0] == "plugins" { // an imported host may have a file of version 2
+				return cmp.Or(nestedValue(config, key.path...), nestedValue(config, "plugins", "io.containerd.grpc.v1.cri", "containerd", "snapshotter"), key.fallback)
+			}
+			return cmp.Or(nestedValue(config, key.path...), key.fallback)
+		}
 		if current != nil && value(current) != value(wanted) {
 			changes = append(changes, settingChange{
 				setting: "runtime.settings." + key.path[len(key.path)-1], host: host, current: value(current), wanted: value(wanted),

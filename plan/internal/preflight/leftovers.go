@@ -179,11 +179,14 @@ func judgePolicies(_ *model.Index, host inventory.Host, lines []string, _ fact.H
 	for _, line := range lines {
 		file, rest, _ := strings.Cut(line, ":")
 		_, was, _ := strings.Cut(rest, ":")
-		setting, wanted := "cpuManagerPolicy", "none"
+		setting, flag, wanted := "cpuManagerPolicy", "cpu-manager-policy", "none"
 		if path.Base(file) == "memory_manager_state" {
-			setting, wanted = "memoryManagerPolicy", "None"
+			setting, flag, wanted = "memoryManagerPolicy", "memory-manager-policy", "None"
 		}
 		if set, ok := host.Kubelet.Settings[setting].(string); ok {
+			wanted = set
+		}
+		if set, ok := host.Kubelet.Args[flag]; ok {
 			wanted = set
 		}
 		if was = strings.Trim(was, `"`); was != wanted {
