@@ -153,6 +153,8 @@ func (r *rules) endpointListens(balancers, masters []*hostDecl) bool {
 			r.report(diag)
 		}
 		return true
+	case r.inv.LoadBalancer != nil && r.inv.LoadBalancer.Kind == BalancerExternal:
+		return true // the user's own load balancer may run on a host of the inventory
 	case balanced:
 		r.report(endpointMismatch.at(at, "The endpoint's port is %d, but the load balancer on %s listens on %d%s.",
 			e.Port, h.called(), r.inv.LoadBalancer.Port, r.elsewhere(&r.inv.LoadBalancer.Port)).

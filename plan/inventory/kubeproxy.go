@@ -1,6 +1,7 @@
 package inventory
 
 import (
+	"maps"
 	"reflect"
 
 	kubeproxyconfig "k8s.io/kube-proxy/config/v1alpha1"
@@ -25,7 +26,7 @@ func kubeProxyBlock() *block {
 				doc:     "The proxy mode. `none` installs no kube-proxy.",
 				example: `"nftables"`},
 			{name: "settings", kind: settings("KubeProxyConfiguration", checkKubeProxy),
-				doc:     "Merged into the generated KubeProxyConfiguration (kubeproxy.config.k8s.io/v1alpha1). kinstall checks field names and types.",
+				doc:     "Merged into the generated KubeProxyConfiguration (kubeproxy.config.k8s.io/v1alpha1). kinstall checks field names and types. Set `clusterCIDR = \"\"` if your CNI assigns pod addresses outside `cluster.pod_cidr`; kube-proxy would otherwise masquerade their requests to Services.",
 				example: `{ conntrack = { maxPerCore = 65536 } }`},
 		},
 	}
@@ -34,5 +35,9 @@ func kubeProxyBlock() *block {
 // checkKubeProxy validates settings against KubeProxyConfiguration
 // (kubeproxy.config.k8s.io/v1alpha1), and rejects the fields that kinstall manages.
 func checkKubeProxy(m map[string]any) []*problem {
+	if m["clusterCIDR"] == "" {
+		m = maps.Clone(m)
+		delete(m, "clusterCIDR")
+	}
 	return checkSettings(m, reflect.TypeFor[kubeproxyconfig.KubeProxyConfiguration](), ownedKubeProxySettings())
 }

@@ -248,6 +248,9 @@ var (
 	networkOverlap = newClass(hcl.DiagError, "Overlapping networks",
 		"Pods, services and hosts need address ranges that do not overlap.",
 		"Choose another range for one of them.")
+	externalOverlap = newClass(hcl.DiagWarning, "Pod network overlaps other addresses",
+		"With network \"external\", the pod network contains a host's address or overlaps the service network.",
+		"Make sure that your CNI does not assign these addresses to pods.")
 	networkSize = newClass(hcl.DiagError, "Unsuitable network size",
 		"A network is larger or smaller than Kubernetes can handle.",
 		"Choose another prefix length.")

@@ -119,7 +119,10 @@ func (r *rules) roomForNodes(s stack) {
 }
 
 func (r *rules) overlaps() {
-	c := &r.inv.Cluster
+	c, podOverlap := &r.inv.Cluster, networkOverlap
+	if r.inv.Network.Kind == NetworkExternal { // the defaults of Calico and Cilium overlap common networks
+		podOverlap = externalOverlap
+	}
 	for _, s := range r.stacks() {
 		pods, services := r.hasPods(s), r.hasServices(s)
 		if pods && services && s.pods.Overlaps(*s.services) {
@@ -127,7 +130,7 @@ func (r *rules) overlaps() {
 			if !r.isSet(at) {
 				name, at, otherName, other = otherName, other, name, at
 			}
-			r.report(networkOverlap.at(r.subject(at, c), "%s %s overlaps with %s %s%s.", name, at, otherName, other, r.elsewhere(other)))
+			r.report(podOverlap.at(r.subject(at, c), "%s %s overlaps with %s %s%s.", name, at, otherName, other, r.elsewhere(other)))
 		}
 		for _, h := range r.hosts {
 			address := s.address(h)
@@ -135,7 +138,7 @@ func (r *rules) overlaps() {
 				continue
 			}
 			if pods && s.pods.Contains(*address) {
-				r.report(networkOverlap.at(r.of(h, address), "The address %s of %s is inside %s %s%s.", address, h.called(), s.podCIDR, s.pods, r.elsewhere(s.pods)).from(r.src[address]))
+				r.report(podOverlap.at(r.of(h, address), "The address %s of %s is inside %s %s%s.", address, h.called(), s.podCIDR, s.pods, r.elsewhere(s.pods)).from(r.src[address]))
 			}
 			if services && s.services.Contains(*address) {
 				r.report(networkOverlap.at(r.of(h, address), "The address %s of %s is inside %s %s%s.", address, h.called(), s.serviceCIDR, s.services, r.elsewhere(s.services)).from(r.src[address]))
