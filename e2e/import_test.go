@@ -364,7 +364,7 @@ func TestImportInterrupted(t *testing.T) {
 		{"rollback", func(t *testing.T) {
 			kill(t, []string{"import", "-rollback"}, "grep -qs kubeadm.kubernetes.io "+manifests+"kube-apiserver.yaml")
 			for _, host := range all {
-				m.ssh(t, host, "flock -w 120 "+fleet.LockPath+" true")
+				m.ssh(t, host, "flock -w 120 "+fleet.LockPath+" flock -w 120 "+fleet.LockPath+".writers true")
 			}
 			m.follow(t, "import -rollback")
 			if diff := cmp.Diff(before, files(t)); diff != "" {
@@ -372,7 +372,8 @@ func TestImportInterrupted(t *testing.T) {
 			}
 			m.awaitWorkloads(t, "kube-system", "daemonset/kube-proxy", "deployment/coredns")
 			m.intact(t)
-			t.Log(m.ssh(t, "shaolin", "kubeadm upgrade plan v"+components.Default().Kubernetes+" 2>&1"))
+			// The lab's CoreDNS is newer than the versions that kubeadm knows.
+			t.Log(m.ssh(t, "shaolin", "kubeadm upgrade plan v"+components.Default().Kubernetes+" --ignore-preflight-errors=CoreDNSUnsupportedPlugins,CoreDNSMigration 2>&1"))
 			if r := m.mustRun(t, "import", "-rollback", "-yes", m.inventory); !strings.Contains(r.stdout, "Nothing to roll back") {
 				t.Error(r)
 			}

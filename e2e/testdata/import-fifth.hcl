@@ -1,3 +1,4 @@
 host "songshan" {
   address = "10.88.0.15"
+  roles   = ["worker"]
 }

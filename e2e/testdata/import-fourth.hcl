@@ -1,3 +1,4 @@
 host "huashan" {
   address = "10.88.0.14"
+  roles   = ["worker"]
 }

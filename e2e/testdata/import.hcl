@@ -17,8 +17,10 @@ host "shaolin" {
 
 host "wudang" {
   address = "10.88.0.12"
+  roles   = ["worker"]
 }
 
 host "emei" {
   address = "10.88.0.13"
+  roles   = ["worker"]
 }
