@@ -29,7 +29,7 @@ type Host struct {
 	Services map[string]Process
 	// Commands holds the command lines of the running control-plane components and of etcd.
 	Commands [][]string
-	// Output holds the output of version queries, and containerd's default configuration.
+	// Output holds the output of commands, such as version queries.
 	Output map[string]string
 	// Paths holds the paths that were read so far.
 	Paths map[string]Entry
@@ -39,7 +39,9 @@ type Host struct {
 
 // The keys of Host.Output.
 const (
+	Addresses          = "addresses"
 	ContainerdDefaults = "containerd-defaults"
+	ContainerdLimit    = "containerd-limit"
 	RuncVersion        = "runc-version"
 	CNIVersion         = "cni-version"
 )

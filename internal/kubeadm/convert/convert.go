@@ -68,6 +68,7 @@ type node struct {
 	pods    map[string]*pod // kubeadm's static pods, by component
 	kubelet leaves          // the kubelet's configuration
 	flags   map[string]string
+	kubeVIP bool // the node runs kube-vip as a static pod
 }
 
 // kubeadmConfig holds the parts of the ClusterConfiguration that no host stores.
@@ -116,6 +117,7 @@ func Convert(cluster *Cluster, settings *Settings) *Result {
 	c.kubeProxy()
 	c.dns()
 	c.runtimes()
+	c.inotifyLimits()
 	for _, n := range c.nodes {
 		c.host(n)
 	}

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"k8s.io/apimachinery/pkg/util/validation"
+
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
@@ -33,7 +35,7 @@ func (c *converter) clusterSection() *block { return c.tree.blocks[0] }
 
 func (c *converter) clusterBlock() {
 	manager := c.flagsOf(controllerManager)
-	b := c.tree.child("cluster", cmp.Or(manager["cluster-name"], c.kubeadm.ClusterName, "kubernetes"))
+	b := c.tree.child("cluster", c.clusterName(cmp.Or(manager["cluster-name"], c.kubeadm.ClusterName)))
 	c.version = imageVersion(c.masters[0].pods[apiServer].image())
 	for _, n := range c.masters {
 		for _, component := range []string{apiServer, controllerManager, scheduler} {
@@ -60,8 +62,7 @@ func (c *converter) clusterBlock() {
 	proxy, _ := parseLeaves([]byte(c.cluster.ProxyConfig.Data[proxyConfigKey]))
 	pods := cmp.Or(manager["cluster-cidr"], proxy.text("clusterCIDR"))
 	if pods == "" && !c.settings.has("cluster", "pod_cidr") {
-		c.report(nil, "cluster.pod_cidr", "Set cluster.pod_cidr to the address pool of your CNI in a -settings file, or accept 10.244.0.0/16.",
-			"The cluster has no podSubnet. kinstall needs the pod network for kube-proxy and for each node's podCIDR.")
+		c.note("The cluster has no podSubnet, so cluster.pod_cidr has its default. If the hosts have a firewall or a proxy, import again with your CNI's address pool as cluster.pod_cidr in a -settings file.")
 	}
 	first, second, _ = strings.Cut(pods, ",")
 	b.setUnless("pod_cidr", masked(first), "10.244.0.0/16")
@@ -88,6 +89,21 @@ func (c *converter) clusterBlock() {
 	}
 }
 
+var notInLabel = regexp.MustCompile(`[^a-z0-9]+`)
+
+// clusterName converts kubeadm's cluster name, which can be any text, into a DNS label.
+func (c *converter) clusterName(name string) string {
+	label := name
+	if len(validation.IsDNS1123Label(name)) > 0 {
+		label = notInLabel.ReplaceAllString(strings.ToLower(name), "-")
+		label = cmp.Or(strings.Trim(label[:min(len(label), validation.DNS1123LabelMaxLength)], "-"), "kubernetes")
+	}
+	if label != name && name != "" {
+		c.note("The cluster %q is renamed to %q, because kinstall's cluster names are DNS labels.", name, label)
+	}
+	return label
+}
+
 // masked removes the host bits from a network. It returns invalid text unchanged, so that the
 // inventory's validation reports it.
 func masked(network string) string {
@@ -108,12 +124,24 @@ func (c *converter) endpoint() {
 	if err != nil {
 		host, port = strings.Trim(c.kubeadm.ControlPlaneEndpoint, "[]"), strconv.Itoa(inventory.APIPort)
 	}
-	c.clusterSection().set("endpoint", net.JoinHostPort(strings.ToLower(host), port))
+	host = strings.ToLower(host)
+	direct := port == strconv.Itoa(inventory.APIPort) && slices.ContainsFunc(c.masters, func(n *node) bool { return host == n.Name || host == n.address.String() })
+	if direct && len(c.masters) == 1 && host == c.masters[0].address.String() {
+		return // this is the default, and a load balancer that the user adds must replace it
+	}
+	c.clusterSection().set("endpoint", net.JoinHostPort(host, port))
+	if direct {
+		return
+	}
 	if host == c.settings.login.Address && len(c.masters) > 1 {
 		c.settings.entry = "" // a virtual IP is not the SSH address of one node
 	}
-	// Without the block, kinstall would map the endpoint's name to the only control-plane node.
-	if len(c.masters) == 1 && port != strconv.Itoa(inventory.APIPort) {
+	c.note("kinstall does not manage the endpoint %s. Keep it working, and make sure that new nodes can reach it.", c.kubeadm.ControlPlaneEndpoint)
+	// An external load balancer must reach all API servers, but a VIP on their own port leads to one.
+	holdsVIP := func(n *node) bool {
+		return n.kubeVIP || strings.Contains(n.Output[Addresses], " "+host+"/")
+	}
+	if len(c.masters) == 1 || port != strconv.Itoa(inventory.APIPort) || !slices.ContainsFunc(c.masters, holdsVIP) {
 		c.tree.child("load_balancer", "external").required = true
 	}
 }

@@ -105,8 +105,11 @@ func (c *converter) kubelet(n *node) (args, settings leaves) {
 		at("authentication", "anonymous", "enabled"): false, at("authentication", "webhook", "enabled"): true, at("authentication", "x509", "clientCAFile"): pkiDir + "/ca.crt",
 		at("authorization", "mode"): "Webhook", "clusterDNS": []any{c.dnsAddress().String()}, "healthzBindAddress": "127.0.0.1", "healthzPort": int64(10248),
 		"rotateCertificates": true, "staticPodPath": manifestDir, "readOnlyPort": int64(0), "port": int64(10250),
-		"resolvConf": "/run/systemd/resolve/resolv.conf", // kinstall's unit detects systemd-resolved
 	})
+	// The kubelet's unit selects systemd-resolved's file if the host uses its stub resolver.
+	if resolver, _ := n.read("/etc/resolv.conf"); strings.Contains("\n"+string(resolver), "\nnameserver 127.0.0.53") {
+		settings = settings.without(leaves{"resolvConf": "/run/systemd/resolve/resolv.conf"})
+	}
 	args, settings = c.withoutSecrets(n, "kubelet.args", flagLeaves(flags)), c.withoutSecrets(n, "kubelet.settings", settings)
 	for _, l := range []leaves{args, settings} {
 		for _, key := range sortedKeys(l) {

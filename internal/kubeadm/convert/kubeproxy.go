@@ -65,9 +65,10 @@ func (c *converter) kubeProxy() {
 	if c.exposeMetrics && settings["metricsBindAddress"] == nil { // metrics.expose changes the default
 		settings["metricsBindAddress"] = "127.0.0.1:10249"
 	}
-	b.set("settings", settings.nested())
-	if network != "" {
-		settings["clusterCIDR"] = network
+	if network == "" { // a value would make kube-proxy masquerade the pods outside of it
+		settings["clusterCIDR"] = ""
 	}
+	b.set("settings", settings.nested())
+	settings["clusterCIDR"] = network
 	c.expected = append(c.expected, expectation{host: c.nodes[0].Name, path: "/var/lib/kube-proxy/config.yaml", prefix: "kube_proxy.settings", values: settings})
 }

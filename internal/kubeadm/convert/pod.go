@@ -110,6 +110,7 @@ func (c *converter) readPods(n *node) {
 			if p, err := parsePod(content); err == nil && blockOf(p.Name) != "" {
 				c.refuse(n, "Move the file out of the directory.", "%s is a second manifest of %s, and the kubelet may run either one.", file, p.Name)
 			} else if strings.Contains(string(content), "kube-vip") {
+				n.kubeVIP = true
 				c.report(n, "static-pod:"+name, "Accept this, and later replace kube-vip with a load_balancer block that has a vip.",
 					"%s (kube-vip) keeps running, but kinstall does not manage it, copy it to new nodes, or renew the kubeconfig that it mounts.", file)
 			} else {

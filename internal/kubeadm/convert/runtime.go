@@ -35,6 +35,10 @@ func (c *converter) runtimes() {
 		r := nodeRuntime{own: &block{kind: "runtime"}}
 		c.containerd(n, &r)
 		c.proxy(n, kind, r.own)
+		if limit := strings.TrimSpace(n.Output[ContainerdLimit]); limit != "" {
+			c.report(n, "containerd.LimitNOFILE", "Move the line into a drop-in in /etc/systemd/system/containerd.service.d, or accept that new containers get systemd's soft limit of 1024 open files.",
+				"containerd.service sets %s, and kinstall's unit does not.", limit)
+		}
 		all[n], settings = r, append(settings, c.withoutSecrets(n, "runtime.settings", r.settings))
 	}
 	output := func(key string) func(*node) string { return func(n *node) string { return versionIn(n.Output[key]) } }

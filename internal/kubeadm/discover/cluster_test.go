@@ -89,7 +89,7 @@ func (c *testCluster) addHost(name, address string) *testHost {
 	h := &testHost{t: c.t, root: c.t.TempDir()}
 	h.write("bin/uname", "#!/bin/sh\necho "+name+"\n")
 	h.write("bin/runc", "#!/bin/sh\necho runc version 1.3.0\n")
-	h.write("bin/systemctl", "#!/bin/sh\ncase $4 in kubelet.service) echo 1;; containerd.service) echo 2;; *) echo 0;; esac\n")
+	h.write("bin/systemctl", "#!/bin/sh\ncase $2$4 in *FragmentPath*) echo /containerd.service;; *kubelet.service) echo 1;; *containerd.service) echo 2;; *) echo 0;; esac\n")
 	h.write("proc/2/exe", "#!/bin/sh\ncat "+h.root+"/defaults.toml\n")
 	h.write("defaults.toml", "version = 3\nroot = '/var/lib/containerd'\n[plugins.'io.containerd.cri.v1.images'.pinned_images]\nsandbox = 'registry.k8s.io/pause:3.10.1'\n")
 	h.write("etc/containerd/config.toml", "version = 2\nroot = '/var/lib/containerd'\n[plugins.'io.containerd.grpc.v1.cri'.containerd.runtimes.runc.options]\nSystemdCgroup = true\n")

@@ -157,7 +157,7 @@ conntrack: {maxPerCore: 0, tcpCloseWaitTimeout: 0s}
 	c.objects["configmaps/coredns"] = bytes.Replace(c.objects["configmaps/coredns"], []byte(`.:53 {`), []byte(`corp.example:53 {\n errors\n cache 30\n forward . 10.0.0.53\n}\n.:53 {`), 1)
 
 	r := must(c.read("artifacts {\n source = \"https://mirror.example.com\"\n}\nhost \"w1\" {\n ssh { port = 2222 }\n}\n"))
-	check(t, r, nil, `cluster "prod"`, `endpoint = "api.example.com:8443"`, `cert_sans = ["203.0.113.7", "api.example.com", "old.example.com"]`,
+	check(t, r, nil, `cluster "prod"`, `endpoint = "api.example.com:8443"`, `load_balancer "external"`, `cert_sans = ["203.0.113.7", "api.example.com", "old.example.com"]`,
 		`domain = "corp.internal"`, `service_cidr = "172.20.0.0/16"`, `data_dir = "/srv/etcd"`, `quota-backend-bytes = "4294967296"`, `expose = true`,
 		`encryption { provider = "aescbc" key = "new" }`, `policy_file = "files/audit.yaml"`, `webhook_file = "secrets/hook.conf"`, `audit-log-maxage = "0"`,
 		`enable = ["AlwaysPullImages"]`, `webhook "default"`, `oidc-client-id = "$${file(\"/etc/passwd\")}"`, `file "/etc/kubernetes/extra/front-proxy-ca.crt"`,
@@ -191,14 +191,34 @@ controllerManager: {extraArgs: [{name: leader-elect, value: "false"}]}
 	w.write("etc/kubernetes/manifests/agent.yaml", "# a pod\n")
 	w.write("var/lib/kubelet/config.yaml", w.read("var/lib/kubelet/config.yaml")+"readOnlyPort: 10255\nnoSuchField: 1\n")
 	w.environ = "HTTP_PROXY=http://user:hunter2@proxy.example.com\x00GODEBUG=x\x00"
+	w.write("containerd.service", "[Service]\nLimitNOFILE=infinity\n")
 	c.nodes[2].Status.NodeInfo.ContainerRuntimeVersion = "containerd://1.7.24~ds1"
 	c.objects["configmaps/coredns"] = bytes.Replace(c.objects["configmaps/coredns"], []byte(`ready\n`), []byte(`ready\n rewrite name a b\n`), 1)
 	delete(c.objects, "daemonsets/kube-proxy")
 	check(t, must(c.read("")), []string{
 		"image-repository", "etcd.san:etcd.example.com", "api_server.env.GOGC", "aesgcm", "service-account-issuer", "api_server.args.requestheader-allowed-names",
 		"controller_manager.args.leader-elect", "static-pod:vip.yaml", "static-pod:agent.yaml", "etcd.resources.requests.cpu", "scheduler.args.v:differs",
-		"host:w1.kubelet.settings.readOnlyPort", "host:w1.kubelet.settings.noSuchField", "runtime.proxy.http", "containerd.env.GODEBUG", "runtime.version",
+		"host:w1.kubelet.settings.readOnlyPort", "host:w1.kubelet.settings.noSuchField", "runtime.proxy.http", "containerd.env.GODEBUG", "runtime.version", "containerd.LimitNOFILE",
 	}, `dns { kind = "none" }`, `kube_proxy { mode = "none" }`)
+}
+
+// Calico and Cilium assign addresses from their own pools, so many clusters have no podSubnet.
+func TestNoPodSubnet(t *testing.T) {
+	c := newCluster(t, "1.37", 1, "clusterName: Prod.example.com\ncontrolPlaneEndpoint: 10.0.0.11:6443\n", nil)
+	for i := range c.nodes {
+		c.nodes[i].Spec.PodCIDRs = nil
+	}
+	c.hosts["w1"].write("etc/sysctl.d/k8s.conf", "net.ipv4.ip_forward = 1\nfs.inotify.max_user_watches=524288\n")
+	r := must(c.read(""))
+	check(t, r, nil, `cluster "prod-example-com"`, `clusterCIDR = ""`, `"fs.inotify.max_user_watches" = "524288"`)
+	if bytes.Contains(r.Inventory, []byte("endpoint")) {
+		t.Error("the inventory pins the default endpoint")
+	}
+}
+
+func TestPodSubnetContainsNodes(t *testing.T) {
+	c := newCluster(t, "1.37", 1, "networking: {podSubnet: 10.0.0.0/8}\n", nil)
+	check(t, must(c.read("")), nil, `pod_cidr = "10.0.0.0/8"`)
 }
 
 func TestDualStack(t *testing.T) {

@@ -38,6 +38,7 @@ entry() {
 const inspection = `
 PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/sbin
 uname -n | record hostname -
+ip -o address 2>/dev/null | record output ` + convert.Addresses + `
 for unit in kubelet containerd; do
 	pid=$(systemctl show --property=MainPID --value "$unit.service" 2>/dev/null) || continue
 	p=$root/proc/$pid
@@ -47,6 +48,8 @@ for unit in kubelet containerd; do
 	case $unit in
 	containerd)
 		"$p/exe" config default 2>/dev/null | record output ` + convert.ContainerdDefaults + `
+		grep -qs '^LimitNOFILE=' "$root"/etc/systemd/system/containerd.service.d/*.conf ||
+			grep -s '^LimitNOFILE=' "$root$(systemctl show --property=FragmentPath --value containerd.service)" | record output ` + convert.ContainerdLimit + `
 		runc --version 2>/dev/null | record output ` + convert.RuncVersion + ` ;;
 	esac
 done
