@@ -131,7 +131,7 @@ func (k *component) controller(name string) {
 	if name == scheduler {
 		return
 	}
-	for _, flag := range strings.Fields("allocate-node-cidrs cluster-cidr cluster-name service-cluster-ip-range node-cidr-mask-size node-cidr-mask-size-ipv4 node-cidr-mask-size-ipv6") {
+	for _, flag := range strings.Fields("cluster-name allocate-node-cidrs cluster-cidr service-cluster-ip-range node-cidr-mask-size node-cidr-mask-size-ipv4 node-cidr-mask-size-ipv6") {
 		delete(k.args, flag) // converted with the cluster block
 	}
 	dropDefaults(k.args, map[string]string{
