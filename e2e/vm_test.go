@@ -94,15 +94,16 @@ spec:
     command: [sh, -c, "sleep 5; exec dd if=/dev/zero of=/dev/null bs=256M count=1"]
     resources: {limits: {memory: 64Mi}}
 `, node))
-	var reason string
+	var code string
 	eventually(t, vmWait, "the end of the container", func() string {
-		if reason = w.mustKubectl(t, "get", "pod", "greedy", "-o", "jsonpath={.status.containerStatuses[0].state.terminated.reason}"); reason == "" {
+		if code = w.mustKubectl(t, "get", "pod", "greedy", "-o", "jsonpath={.status.containerStatuses[0].state.terminated.exitCode}"); code == "" {
 			return "it has not ended"
 		}
 		return ""
 	})
-	if reason != "OOMKilled" {
-		t.Errorf("a container that exceeds its memory limit ended as %s", reason)
+	// Ask the kernel, because containerd sometimes misses the event, and reports Error instead of OOMKilled.
+	if log := w.ssh(t, node, "journalctl -k -o cat -g 'Memory cgroup out of memory' || true"); code != "137" || !strings.Contains(log, "(dd)") {
+		t.Errorf("a container that exceeds its memory limit exited with %s; the kernel logged:\n%s", code, log)
 	}
 	w.mustKubectl(t, "delete", "pod", "greedy", "--wait=false")
 }

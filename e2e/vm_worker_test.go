@@ -19,7 +19,7 @@ func TestVMWorker(t *testing.T) {
 		{"kinstall reboot reboots the host that needs it", with(vmReboot)},
 		{"kube-proxy in IPVS mode", with(vmIPVS)},
 		{"a shutdown stops pods gracefully", with(vmShutdown)},
-		{"after a boot, modules are loaded and swap is off", with(vmAfterBoot)},
+		{"modules are loaded and swap is off after a boot", with(vmAfterBoot)},
 		{"cut and heal", with(vmCable)},
 	})
 }

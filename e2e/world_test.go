@@ -436,7 +436,7 @@ func (w *world) create(t *testing.T, manifest string) {
 	if err := os.WriteFile(file, []byte(manifest), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	w.mustKubectl(t, "apply", "-f", file)
+	w.mustKubectl(t, "apply", "-f", `"`+file+`"`) // kubectl parses the value as CSV, and the test's name may have commas
 }
 
 // The function `eventually` polls condition() until it returns "", and returns the time that this
