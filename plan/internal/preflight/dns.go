@@ -20,7 +20,7 @@ func dnsConditions() []HostCondition {
 			State:  "the host uses a DNS server at a loopback address (dnsmasq, unbound), or has no DNS server: CoreDNS would forward queries to itself and exit",
 			Remedy: "list the upstream DNS servers in `dns { upstreams }`",
 			on: func(inv *inventory.Inventory, h inventory.Host) bool {
-				ownFile := h.Kubelet.Settings["resolvConf"] != nil || h.Kubelet.Args["resolv-conf"] != ""
+				ownFile := h.Kubelet != nil && (h.Kubelet.Settings["resolvConf"] != nil || h.Kubelet.Args["resolv-conf"] != "")
 				return h.IsNode() && !ownFile && inv.DNS.Kind == component.DNSCoreDNS && len(inv.DNS.Upstreams) == 0
 			},
 			// The script selects the same resolv.conf file as the kubelet's unit does
