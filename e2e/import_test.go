@@ -179,7 +179,18 @@ func (m *migration) watch(t *testing.T, node, server string) func() pulse.Seen {
 	var mu sync.Mutex
 	var acknowledged []string
 	stopWriter := pulse.Start(func() error {
-		response, err := client.Post("https://"+server+"/api/v1/namespaces/writes/configmaps", "application/json", strings.NewReader(fmt.Sprintf(`{"metadata":{"name":"w%d"}}`, time.Now().UnixNano())))
+		object := fmt.Sprintf(`{"metadata":{"name":"w%d"}}`, time.Now().UnixNano())
+		post := func() (*http.Response, error) {
+			return client.Post("https://"+server+"/api/v1/namespaces/writes/configmaps", "application/json", strings.NewReader(object))
+		}
+		response, err := post()
+		// An API server that is shutting down asks its clients to retry, and client-go does so.
+		if err == nil && response.StatusCode == http.StatusServiceUnavailable && response.Header.Get("Retry-After") != "" {
+			t.Logf("%s with Retry-After at %s", response.Status, time.Now().Format(time.TimeOnly))
+			response.Body.Close()
+			time.Sleep(time.Second) // the value of Retry-After
+			response, err = post()
+		}
 		if err != nil {
 			return err
 		}

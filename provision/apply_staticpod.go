@@ -21,7 +21,7 @@ func applyStaticPod(ctx context.Context, t *task, p resource.StaticPod) (fact.Re
 	}
 	content := []byte(p.On(t.facts()).RenderWith(digests))
 	write := fleet.FileWrite{Label: t.label(), Path: p.Path, Content: content, Own: p.Own(), Before: t.item.Change.Evidence, First: service.FindOldPodScript(p, ""), Renew: service.ReplacePodScript(p)}
-	if p.Name == "kube-apiserver" && t.executor.runByKubeadm(t.item) {
+	if p.Name == kubeadm.APIServerPod && t.executor.runByKubeadm(t.item) {
 		write.Renew = kubeadm.StopAPIServer + write.Renew
 	}
 	if p.WithKubelet {

@@ -8,6 +8,8 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/fleet"
@@ -38,13 +40,52 @@ func (t *task) handOverScript(u resource.Unit) string {
 	return ""
 }
 
-// releaseKubeProxy stops kubeadm's kube-proxy pod on a node if the item replaces that pod. The
-// node's rules stay in effect until the unit starts.
-func (e *Executor) releaseKubeProxy(ctx context.Context, item plan.Item) error {
-	if item.Step.Resource.ID().Name() != kubeadm.ProxyUnit || !e.runByKubeadm(item) {
+// releaseFromKubeadm prepares the cluster for an item that replaces one of kubeadm's pods by a unit.
+func (e *Executor) releaseFromKubeadm(ctx context.Context, item plan.Item, report func(string)) error {
+	if !e.runByKubeadm(item) {
 		return nil
 	}
-	return e.changeForTakeover(ctx, func(ctx context.Context, c *cluster.Client) error { return c.ReleaseKubeProxy(ctx, item.Step.Host) })
+	switch item.Step.Resource.ID().Name() {
+	case kubeadm.EtcdUnit:
+		e.transferLeadershipLosslessly(ctx, item.Step.Host, report)
+	case kubeadm.ProxyUnit: // the node's rules stay in effect until the unit starts
+		return e.changeForTakeover(ctx, func(ctx context.Context, c *cluster.Client) error { return c.ReleaseKubeProxy(ctx, item.Step.Host) })
+	}
+	return nil
+}
+
+// transferLeadershipLosslessly moves etcd's leadership away from a host. A leader drops the writes
+// that arrive during the transfer, so the API servers are suspended for that second.
+//
+// Errors are ignored: a leader that stops also transfers its leadership, and suspended API servers
+// resume by themselves.
+func (e *Executor) transferLeadershipLosslessly(ctx context.Context, host string, report func(string)) {
+	ctx, cancel := e.Fleet.WithTimeout(ctx, patchTimeout)
+	defer cancel()
+	members, config, err := e.etcd(ctx)
+	if err != nil || len(members) < 2 {
+		return
+	}
+	if leader, _ := cluster.LeaderName(ctx, members, config); leader != host {
+		return
+	}
+	onServers := func(label, script string) {
+		var group panics.Group
+		for _, name := range e.Fleet.HostsWith(inventory.RoleMaster) {
+			group.Go(func() error {
+				m, err := e.Fleet.Connect(ctx, name)
+				if err != nil {
+					return err
+				}
+				return m.Script(ctx, label, script)
+			})
+		}
+		_ = group.Wait()
+	}
+	report("transferring etcd's leadership")
+	onServers("suspend the API server", kubeadm.PauseAPIServer)
+	_ = cluster.TransferLeadership(ctx, members, config, host)
+	onServers("resume the API server", kubeadm.ResumeAPIServer)
 }
 
 // changeForTakeover makes a change through the API. It waits as long as a health check, because an
@@ -87,6 +128,9 @@ func (e *Executor) returnService(ctx context.Context, m *fleet.Machine, r resour
 	before, err := e.checks.processes(ctx, checks)
 	if err != nil {
 		return err
+	}
+	if name == kubeadm.EtcdUnit && !e.facts(m.Host.Name).Host.State.RunByKubeadm(string(r.Service)) {
+		e.transferLeadershipLosslessly(ctx, m.Host.Name, report)
 	}
 	// Record the change first. After an interruption, an apply then takes the service over again.
 	m.State.Put(r.Service, fact.Record{Digest: fact.KubeadmDigest})

@@ -103,7 +103,7 @@ func (r *run) changeMember(t *turn) error {
 		task, err := e.newTask(r.work, item)
 		t.started = item.Step.ID() == member.Step.ID()
 		if err == nil && t.started {
-			err = e.releaseKubeProxy(r.work, item)
+			err = e.releaseFromKubeadm(r.work, item, r.reporter(item))
 		}
 		if err == nil && item.Change.Action != resource.NoOp {
 			e.emit(Event{Kind: Started, Item: item})

@@ -23,6 +23,15 @@ func TransferLeadership(ctx context.Context, members []Member, tlsConfig *tls.Co
 	}
 }
 
+// LeaderName returns the name of the etcd member that is the leader.
+func LeaderName(ctx context.Context, members []Member, tlsConfig *tls.Config) (string, error) {
+	s, err := memberStatusesOf(ctx, members, tlsConfig)
+	if err != nil {
+		return "", err
+	}
+	return s.through, s.conn.Close()
+}
+
 func transferOnce(ctx context.Context, members []Member, tlsConfig *tls.Config, from string) error {
 	ctx, cancel := context.WithTimeout(ctx, members[0].TimeoutFactor.Times(tryTimeout))
 	defer cancel()

@@ -134,10 +134,13 @@ func (c Cluster) Begun(observed model.Observed) bool {
 var secretLine = regexp.MustCompile(`(?im)^\W*(client-key-data|\w*password|\w*token|auth|authorization)\W*[:=]`)
 
 // handovers describes how a unit replaces kubeadm's service, as the fields of its change.
-var handovers = map[resource.ID]resource.Field{
-	kubeletID:       {Name: "masks", After: resource.KubeadmDropIn},
-	layout.EtcdUnit: {Name: "runs as", Before: "static pod", After: "unit, with the same data"},
-	proxyID:         {Name: "runs as", Before: "pod of the DaemonSet", After: "unit"},
+var handovers = map[resource.ID][]resource.Field{
+	kubeletID: {{Name: "masks", After: resource.KubeadmDropIn}},
+	proxyID:   {{Name: "runs as", Before: "pod of the DaemonSet", After: "unit"}},
+	layout.EtcdUnit: {
+		{Name: "runs as", Before: "static pod", After: "unit, with the same data"},
+		{Name: "suspends", After: "the API servers for up to 3 s, if this member must transfer its leadership"},
+	},
 }
 
 // Describe completes the planned change of a step on an imported host. It names the takeover as
@@ -153,8 +156,8 @@ func Describe(item model.Item, facts fact.Set) {
 	if isKubeadms(facts, id) && (change.Action == resource.Restart || change.Action == resource.Update) {
 		change.Reasons = []resource.Reason{{Cause: resource.Intent, Text: "restart: kinstall takes it over from kubeadm"}}
 	}
-	if field, ok := handovers[id]; ok && isKubeadms(facts, id) {
-		change.Fields = append(change.Fields, field)
+	if isKubeadms(facts, id) {
+		change.Fields = append(change.Fields, handovers[id]...)
 	}
 }
 
