@@ -267,6 +267,25 @@ var (
 // longestPause limits each outage of the API while the only control-plane node is taken over.
 const longestPause = 30 * time.Second
 
+// watchOnlyServer is like watch, for the API server of oneControlPlaneNode. The returned function
+// waits for that server, and checks that none of its outages exceeded the limit.
+func (m *migration) watchOnlyServer(t *testing.T, limit time.Duration) func() {
+	t.Helper()
+	done := m.watch(t, "wudang", "10.88.0.11:6443")
+	return func() {
+		t.Helper()
+		eventually(t, limit, "the API is ready", func() string {
+			if r := m.kubectl(t, "get", "--raw", "/readyz"); r.code != 0 {
+				return r.String()
+			}
+			return ""
+		})
+		if pause := done().Away(); pause > limit {
+			t.Errorf("the API was unavailable for %s", pause)
+		}
+	}
+}
+
 // TestImportAndGrow takes over a cluster with one control-plane node and no controlPlaneEndpoint.
 // It then adds two control-plane nodes and a VIP, and cuts the power of the original node.
 func TestImportAndGrow(t *testing.T) {
@@ -274,7 +293,7 @@ func TestImportAndGrow(t *testing.T) {
 	w := newWorld(t, "import-grow", append(importMachines, "testdata/import-fourth.hcl", "testdata/import-fifth.hcl")...)
 	foreign := string(must(os.ReadFile("testdata/import.hcl"))) + string(must(os.ReadFile(operatorPart)))
 	m := newMigration(t, w, oneControlPlaneNode)
-	const original, vip = "10.88.0.11:6443", "10.88.0.40:8443"
+	const vip = "10.88.0.40:8443"
 	tell(t, []chapter{
 		{"a plan without an import", func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "foreign.hcl")
@@ -287,18 +306,14 @@ func TestImportAndGrow(t *testing.T) {
 		}},
 		{"takeover", func(t *testing.T) {
 			m.importCluster(t)
-			done := m.watch(t, "wudang", original)
+			defer m.watchOnlyServer(t, longestPause)()
 			m.takeOver(t)
-			if pause := done().Away(); pause > longestPause {
-				t.Errorf("the API was unavailable for %s", pause)
-			}
 		}},
 		{"finalize", m.finalize},
 		{"three control-plane nodes", func(t *testing.T) {
 			m.extend(t, m.example(t, migrationGuide, "load_balancer"))
-			done := m.watch(t, "wudang", original)
+			defer m.watchOnlyServer(t, longestPause)()
 			m.follow(t, "kinstall kubeconfig")
-			done()
 			m.settles(t, time.Minute, "after growing")
 			m.intact(t)
 		}},
@@ -350,13 +365,14 @@ func TestImportInterrupted(t *testing.T) {
 	}
 	const manifests = "/etc/kubernetes/manifests/"
 	apply := []string{"apply"}
-	done := m.watch(t, "wudang", "10.88.0.11:6443")
 	tell(t, []chapter{
 		{"killed up to the API server", func(t *testing.T) {
+			defer m.watchOnlyServer(t, longestPause)()
 			kill(t, apply, "test -e /var/lib/kinstall/originals/list", "test -e /etc/systemd/system/containerd.service",
 				"test -e /etc/systemd/system/kubelet.service", "grep -qs kinstall.io/inputs "+manifests+"kube-apiserver.yaml")
 		}},
 		{"etcd fails and returns to kubeadm", func(t *testing.T) {
+			defer m.watchOnlyServer(t, 3*time.Minute)() // the API is down until the health check fails
 			const bad = "etcd {\n  args = { log-level = \"loud\" }"
 			m.edit(t, "etcd {", bad)
 			if r := m.run(t, "apply", "-yes", "-lock-timeout", "2m", m.inventory); r.code == 0 || !strings.Contains(r.stderr, "was rolled back") {
@@ -366,6 +382,7 @@ func TestImportInterrupted(t *testing.T) {
 			m.edit(t, bad, "etcd {")
 		}},
 		{"killed from etcd on", func(t *testing.T) {
+			defer m.watchOnlyServer(t, longestPause)()
 			kill(t, apply, "test -e "+manifests+"kube-apiserver.yaml -a ! -e "+manifests+"etcd.yaml",
 				"grep -qs kinstall.io/inputs "+manifests+"kube-scheduler.yaml "+manifests+"kube-controller-manager.yaml", "test -e /etc/systemd/system/kube-proxy.service")
 			m.apply(t, "-lock-timeout", "2m")
@@ -373,6 +390,7 @@ func TestImportInterrupted(t *testing.T) {
 			m.intact(t)
 		}},
 		{"rollback", func(t *testing.T) {
+			defer m.watchOnlyServer(t, longestPause)()
 			kill(t, []string{"import", "-rollback"}, "grep -qs kubeadm.kubernetes.io "+manifests+"kube-apiserver.yaml")
 			for _, host := range all {
 				m.ssh(t, host, "flock -w 120 "+fleet.LockPath+" flock -w 120 "+fleet.LockPath+".writers true")
@@ -390,7 +408,6 @@ func TestImportInterrupted(t *testing.T) {
 			}
 		}},
 	})
-	done()
 }
 
 // customized is a cluster behind a load balancer, with encrypted Secrets, an audit policy, and

@@ -137,7 +137,11 @@ func (e *Executor) returnService(ctx context.Context, m *fleet.Machine, r resour
 	if err := m.Flush(ctx); err != nil {
 		return err
 	}
-	out, err := m.Output(ctx, "return "+name+" to kubeadm", kubeadm.ReturnScript(r.Service, r.Files, e.Fleet.Inventory.Etcd.DataDir))
+	script := kubeadm.ReturnScript(r.Service, r.Files, e.Fleet.Inventory.Etcd.DataDir)
+	if name == kubeadm.EtcdUnit && len(e.Fleet.HostsWith(inventory.RoleEtcd)) < 3 {
+		script += kubeadm.UnblockKubelet
+	}
+	out, err := m.Output(ctx, "return "+name+" to kubeadm", script)
 	if err != nil {
 		return err
 	}

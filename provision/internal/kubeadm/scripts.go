@@ -170,6 +170,12 @@ func ReturnScript(id resource.ID, files []string, etcdDataDir string) string {
 	return b.String()
 }
 
+// UnblockKubelet is a script that follows the ReturnScript of etcd if the cluster has no quorum
+// without that member. The kubelet creates a mirror pod before it starts etcd's pod. That request
+// hangs for 34 s without etcd, but fails at once without an API server. The kubelet restarts the
+// server.
+var UnblockKubelet = "if [ -n \"$changed\" ]; then\n" + service.FindOldPodScript(resource.StaticPod{Name: APIServerPod}, "") + service.KillOldPod + "fi\n"
+
 // StopUnits is a script that stops the units that kinstall added to a host.
 const StopUnits = functions + `for unit in $(listed unit none); do stop "$unit"; done
 `
