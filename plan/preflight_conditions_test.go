@@ -27,6 +27,20 @@ func TestConditionsAreDocumented(t *testing.T) {
 	documented(t, "../docs/reference/preflight.md", "plan/internal/preflight/conditions.go", table)
 }
 
+func TestResolverIsNotCheckedWithAnOwnFile(t *testing.T) {
+	inv := load(t, "lab")
+	host, _ := inv.Host("shaolin")
+	checked := func() bool {
+		return slices.ContainsFunc(preflight.ConditionQueries(model.NewIndex(inv, nil, nil), host), func(q fact.Query) bool { return q.Name == "resolver" })
+	}
+	inv.DNS.Upstreams = nil
+	before := checked()
+	host.Kubelet.Settings = map[string]any{"resolvConf": "/etc/kubernetes/resolv.conf"}
+	if !before || checked() {
+		t.Errorf("checked by default: %t; with resolvConf: %t", before, checked())
+	}
+}
+
 // TestConditionsOfHosts simulates the output of each preflight script, and checks the problems that
 // are reported for it.
 func TestConditionsOfHosts(t *testing.T) {
@@ -48,6 +62,9 @@ func TestConditionsOfHosts(t *testing.T) {
 			`an earlier kubelet used the cpuManagerPolicy "static"; its checkpoint /var/lib/kubelet/cpu_manager_state would keep the new kubelet ("none") from starting: set cpuManagerPolicy = "static" in kubelet.settings. Or remove the checkpoint, which loses only the CPU and memory assignments of the old pods:` + "\nrm /var/lib/kubelet/cpu_manager_state"}},
 		{condition: "policies", lines: []string{`/var/lib/kubelet/cpu_manager_state:"policyName":"static"`}, edit: func(_ *inventory.Inventory, h *inventory.Host) {
 			h.Kubelet.Settings = map[string]any{"cpuManagerPolicy": "static"}
+		}},
+		{condition: "policies", lines: []string{`/var/lib/kubelet/cpu_manager_state:"policyName":"static"`}, edit: func(_ *inventory.Inventory, h *inventory.Host) {
+			h.Kubelet.Args = map[string]string{"cpu-manager-policy": "static"}
 		}},
 		{condition: "docker", lines: []string{"2"}, want: []string{"Docker runs 2 containers here: containers keep running, and Docker will use the containerd that kinstall installs: "}},
 		{condition: "drop-ins", lines: []string{
