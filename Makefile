@@ -139,12 +139,12 @@ test-examples: build ## apply each example inventory twice, on fresh machines (5
 
 .PHONY: test-vm
 test-vm: export KINSTALL_TESTS = vm
-test-vm: build ## test on virtual machines: cgroup v2, AppArmor, SELinux, kernel modules, power cuts, Docker and Vagrant (90 minutes without KVM)
+test-vm: build ## test on virtual machines: cgroup v2, AppArmor, SELinux, kernel modules, power cuts, Docker, arm64 and Vagrant (90 minutes without KVM)
 	$(E2E) -timeout 5h -run '^TestVM' ./e2e
 
 .PHONY: test-import
 test-import: export KINSTALL_TESTS = import
-test-import: build ## import clusters that kubeadm installed, then take over, grow, upgrade and roll them back (40 minutes)
+test-import: build ## import clusters that kubeadm installed, then take over, grow, upgrade and roll them back (35 minutes)
 	. .ci/go-toolchain && bin/lab components
 	KINSTALL_E2E=required; export KINSTALL_E2E; $(E2E) ./internal/kubeadm/...
 	$(E2E) -run '^TestImport' ./e2e

@@ -15,6 +15,14 @@ import (
 // A plan reports Linux distributions that are unknown, too old or untested.
 func TestPreflightDistributions(t *testing.T) {
 	const glibc = "its C library is glibc 2.31, and containerd 2.4.2 needs 2.34 or newer"
+	arm64 := func(role string) func(*inventory.Inventory, *fact.Host) {
+		return func(inv *inventory.Inventory, h *fact.Host) {
+			h.Architecture = inventory.ArchitectureARM64
+			for i := range inv.Hosts {
+				inv.Hosts[i].Architecture, inv.Hosts[i].Roles = inventory.ArchitectureARM64, []string{role}
+			}
+		}
+	}
 	for _, tt := range []struct {
 		name        string
 		os, version string
@@ -24,12 +32,9 @@ func TestPreflightDistributions(t *testing.T) {
 		{name: "tried", os: "debian", version: "12"},
 		{name: "not known", os: "alpine", version: "3.22", want: []string{`runs "alpine 3.22", which kinstall does not support`}},
 		{name: "untested", os: "ubuntu", version: "24.04", want: []string{`runs "ubuntu 24.04", which kinstall accepts but has not been tested on`}},
-		{name: "untested architecture", os: "debian", version: "13", edit: func(inv *inventory.Inventory, h *fact.Host) {
-			h.Architecture = inventory.ArchitectureARM64
-			for i := range inv.Hosts {
-				inv.Hosts[i].Architecture = inventory.ArchitectureARM64
-			}
-		}, want: []string{"has an arm64 processor, which kinstall accepts but has not been tested on"}},
+		{name: "an arm64 worker", os: "debian", version: "13", edit: arm64(inventory.RoleWorker)},
+		{name: "an arm64 control-plane node", os: "debian", version: "13", edit: arm64(inventory.RoleMaster),
+			want: []string{"has an arm64 processor, on which kinstall has tested only workers"}},
 		{name: "untested and installed", os: "ubuntu", version: "24.04", edit: func(_ *inventory.Inventory, h *fact.Host) {
 			h.State.Resources = map[string]*fact.Record{"package:socat": {Digest: "installed"}}
 		}},

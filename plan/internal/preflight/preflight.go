@@ -73,15 +73,17 @@ func UntestedSystems(p *model.Index, observed model.Observed, unreachable map[st
 		}
 		var untested []string
 		if release, known := distribution.Of(&facts); known && release.Support == distribution.Untried && facts.OSVersion != "" {
-			untested = append(untested, fmt.Sprintf("runs %q", facts.OSName))
+			untested = append(untested, fmt.Sprintf("runs %q, which kinstall accepts but has not been tested on", facts.OSName))
 		}
-		if facts.Architecture == inventory.ArchitectureARM64 {
-			untested = append(untested, "has an arm64 processor")
+		h, _ := p.Host(name)
+		onlyWorker := h.Has(inventory.RoleWorker) && len(h.Roles) == 1 && !p.Inventory.Balances(name)
+		if facts.Architecture == inventory.ArchitectureARM64 && !onlyWorker {
+			untested = append(untested, "has an arm64 processor, on which kinstall has tested only workers")
 		}
 		for _, what := range untested {
 			if !told[what] {
 				told[what] = true
-				risks = append(risks, model.Problem{Host: name, Summary: what + ", which kinstall accepts but has not been tested on", Hint: "test it on a spare machine first"})
+				risks = append(risks, model.Problem{Host: name, Summary: what, Hint: "test it on a spare machine first"})
 			}
 		}
 	}
