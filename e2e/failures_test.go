@@ -48,15 +48,16 @@ func TestFailures(t *testing.T) {
 }
 
 // The function fails checks that a command exited with the given code and printed all the given
-// texts.
+// texts. A text may be wrapped.
 func fails(t *testing.T, r result, code int, texts ...string) {
 	t.Helper()
 	if r.code != code {
 		t.Errorf("exit code %d expected: %s", code, r)
 	}
+	unwrapped := strings.Join(strings.Fields(r.stderr+r.stdout), " ")
 	for _, text := range texts {
-		if !strings.Contains(r.stderr+r.stdout, text) {
-			t.Errorf("%q is not said: %s", text, r)
+		if !strings.Contains(r.stderr+r.stdout, text) && !strings.Contains(unwrapped, text) {
+			t.Errorf("the output lacks %q: %s", text, r)
 		}
 	}
 }
