@@ -124,7 +124,7 @@ test-distributions: build ## test a cluster on Debian 12, Debian 13, and imitati
 
 .PHONY: test-states
 test-states: export KINSTALL_TESTS = states
-test-states: build ## test preflight checks on previously used machines, and drift in a running cluster (60 minutes)
+test-states: build ## test preflight checks on previously used machines, and drift in a running cluster (30 minutes)
 	$(E2E) -run '^TestState' ./e2e
 
 .PHONY: test-availability
@@ -145,9 +145,9 @@ test-vm: build ## test on virtual machines: cgroup v2, AppArmor, SELinux, kernel
 .PHONY: test-import
 test-import: export KINSTALL_TESTS = import
 test-import: build ## import clusters that kubeadm installed, then take over, grow, upgrade and roll them back (35 minutes)
-	. .ci/go-toolchain && bin/lab components
-	KINSTALL_E2E=required; export KINSTALL_E2E; $(E2E) ./internal/kubeadm/...
 	$(E2E) -run '^TestImport' ./e2e
+	@# These tests need the kubeadm binaries that the tests above have built.
+	$(E2E) ./internal/kubeadm/...
 
 .PHONY: test-all
 test-all: test test-networks test-changes test-access test-operations test-addons test-earlier test-packages test-distributions test-states test-availability test-examples test-vm test-import test-faults ## run all of the tests above, and test-faults (9 hours)
