@@ -158,12 +158,16 @@ func passes(t *testing.T, w *world) {
 	h.befalls(t, "containerd and the kubelet are restarted", on("systemctl restart containerd.service kubelet.service"))
 	h.befalls(t, "systemd itself is updated", on("systemctl daemon-reexec; systemctl try-restart systemd-networkd.service NetworkManager.service systemd-journald.service"))
 	h.befalls(t, "the cable is pulled for 20 s", func(t *testing.T) {
+		cut := time.Now()
 		if err := w.lab.Cut(t.Context(), "huashan"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(20 * time.Second) // duration of the network outage
 		if err := w.lab.Heal(t.Context(), "huashan"); err != nil {
 			t.Fatal(err)
+		}
+		if h.lost(t, "shaolin", cut)["pods"] == 0 {
+			t.Error("the client pod did not notice the outage, so it measures nothing")
 		}
 	})
 	h.befalls(t, "the worker is rebooted", func(t *testing.T) {

@@ -52,16 +52,21 @@ func run(caFile, name string, addresses []string) error {
 	}
 	servers := make([]func() pulse.Seen, len(addresses))
 	for i, address := range addresses {
-		servers[i] = pulse.Start(newServer(roots, name, address).once)
+		server := newServer(roots, name, address)
+		servers[i] = pulse.Start(func() error {
+			begun := time.Now()
+			err := server.once()
+			if err != nil { // report it at once, because some tests never close the input
+				fmt.Fprintf(os.Stderr, "%d %v\n", begun.UnixNano(), err)
+			}
+			return err
+		})
 	}
 	if _, err := io.Copy(io.Discard, os.Stdin); err != nil {
 		return err
 	}
 	for i, stop := range servers {
 		seen := stop()
-		for _, lost := range seen.Lost {
-			fmt.Fprintf(os.Stderr, "%d %v\n", lost.Begun.UnixNano(), lost.Err)
-		}
 		fmt.Printf("%s %d %d %.2f\n", addresses[i], seen.Asked, len(seen.Lost), seen.Away().Seconds())
 	}
 	return nil
