@@ -52,15 +52,7 @@ func run(caFile, name string, addresses []string) error {
 	}
 	servers := make([]func() pulse.Seen, len(addresses))
 	for i, address := range addresses {
-		server := newServer(roots, name, address)
-		servers[i] = pulse.Start(func() error {
-			begun := time.Now()
-			err := server.once()
-			if err != nil { // report it at once, because some tests never close the input
-				fmt.Fprintf(os.Stderr, "%d %v\n", begun.UnixNano(), err)
-			}
-			return err
-		})
+		servers[i] = pulse.Start(newServer(roots, name, address).probe)
 	}
 	if _, err := io.Copy(io.Discard, os.Stdin); err != nil {
 		return err
@@ -91,6 +83,16 @@ func newServer(roots *x509.CertPool, name, address string) *server {
 			TLSClientConfig:   &tls.Config{RootCAs: roots, ServerName: name, MinVersion: tls.VersionTLS12},
 		}},
 	}
+}
+
+// probe sends one request. It reports a failure at once, because some tests never close the input.
+func (s *server) probe() error {
+	begun := time.Now()
+	err := s.once()
+	if err != nil {
+		fmt.Fprintf(os.Stderr, "%d %v\n", begun.UnixNano(), err)
+	}
+	return err
 }
 
 func (s *server) once() error {
