@@ -144,7 +144,7 @@ test-vm: build ## test on virtual machines: cgroup v2, AppArmor, SELinux, kernel
 
 .PHONY: test-import
 test-import: export KINSTALL_TESTS = import
-test-import: build ## import clusters that kubeadm installed, then take over, grow, upgrade and roll them back (35 minutes)
+test-import: build ## import clusters that kubeadm installed, then take over, grow, upgrade and roll them back (30 minutes)
 	$(E2E) -run '^TestImport' ./e2e
 	@# These tests need the kubeadm binaries that the tests above have built.
 	$(E2E) ./internal/kubeadm/...
