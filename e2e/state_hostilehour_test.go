@@ -141,6 +141,8 @@ func passes(t *testing.T, w *world) {
 	p := newAsker(t, w)
 	for node, other := range map[string]string{"shaolin": "huashan", "huashan": "shaolin"} {
 		p.place(t, node)
+		// In a container, stopping root's user manager can hang for two minutes, and block logins.
+		w.ssh(t, node, "loginctl enable-linger root")
 		w.ssh(t, node, "mkdir -p /var/lib/asker && mv /run/pulse /var/lib/asker/")
 		w.create(t, fmt.Sprintf(askers, node, h.nodes[node], h.nodes[other]))
 	}
