@@ -210,6 +210,14 @@ func (m *migration) watch(t *testing.T, node, server string) func() pulse.Seen {
 	})
 	stopWriter = sync.OnceValue(stopWriter)
 	t.Cleanup(func() { stopWriter() })
+	eventually(t, time.Minute, "an acknowledged write", func() string {
+		mu.Lock()
+		defer mu.Unlock()
+		if len(acknowledged) == 0 {
+			return "there is none"
+		}
+		return ""
+	})
 	stopClient := m.asker.from(t, "the Service", node, "-", m.service)
 	return func() pulse.Seen {
 		t.Helper()
@@ -222,9 +230,6 @@ func (m *migration) watch(t *testing.T, node, server string) func() pulse.Seen {
 		}
 		t.Logf("the API: %d writes acknowledged, %d failed; pauses: %q", len(acknowledged), len(seen.Lost), pauses)
 		stored := m.mustKubectl(t, "--server", "https://"+server, "--request-timeout=1m", "-n", "writes", "get", "configmaps", "-o", "jsonpath={.items[*].metadata.uid}")
-		if len(acknowledged) == 0 {
-			t.Errorf("no write was acknowledged: %v", seen.Lost[:min(1, len(seen.Lost))])
-		}
 		for _, uid := range acknowledged {
 			if !strings.Contains(stored, uid) {
 				t.Fatalf("the acknowledged ConfigMap %s is lost", uid)
@@ -319,7 +324,6 @@ func TestImportAndGrow(t *testing.T) {
 		}},
 		{"power of the original node", func(t *testing.T) {
 			done := m.watch(t, "wudang", vip)
-			time.Sleep(time.Second) // some writes precede the power cut
 			if err := m.lab.Stop(t.Context(), "shaolin"); err != nil {
 				t.Fatal(err)
 			}
