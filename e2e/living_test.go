@@ -103,6 +103,9 @@ func TestHostsAndVersions(t *testing.T) {
 			}
 			applied(t, "upgraded")
 			nodes(t, next, "songshan", "taishan")
+			if crashed := w.ssh(t, "taishan", "grep -r 'address already in use' /var/log/pods || true"); crashed != "" {
+				t.Errorf("the new kubelet started pods before the old ones had stopped:\n%s", crashed)
+			}
 			if cordoned := w.mustKubectl(t, "get", "nodes", "-o", "jsonpath={.items[*].spec.unschedulable}"); cordoned != "" {
 				t.Errorf("nodes are still cordoned: %s", cordoned)
 			}

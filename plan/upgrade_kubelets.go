@@ -14,7 +14,8 @@ import (
 //
 // On a control-plane node, it also adds the health checks of the static pods, because the new
 // kubelet may restart those pods. A kubelet identifies a static pod by a hash of its fields, and
-// different kubelet versions may compute different hashes.
+// different kubelet versions may compute different hashes. For a minor upgrade, CheckTakenUp also
+// makes apply stop those pods before it restarts the kubelet.
 func (d *Delta) adjustKubeletRollouts() {
 	if !d.Upgrade.kubernetes() {
 		return

@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -163,6 +164,58 @@ func TestRestartPod(t *testing.T) {
 	run("1 " + pid)
 	if err := program.Process.Signal(syscall.Signal(0)); err == nil {
 		t.Error("the end of the process was not waited for")
+	}
+}
+
+// Before a kubelet of another minor version starts, the old kubelet and then the control-plane pods
+// stop. The script waits for the pods, and leaves other pods running.
+func TestStopControlPlane(t *testing.T) {
+	if script := service.StopControlPlaneScript(&plan.Step{Rollout: &plan.Rollout{}}, ""); script != "" {
+		t.Errorf("an ordinary restart stops pods:\n%s", script)
+	}
+	dir := t.TempDir()
+	journal := filepath.Join(dir, "journal")
+	write := func(name, content string) {
+		t.Helper()
+		file := filepath.Join(dir, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(content), 0o755)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("bin/systemctl", "#!/bin/sh\necho \"$*\" >>"+journal+"\n")
+	write("bin/pidof", "#!/bin/sh\ncat "+dir+"/pids/$1\n")
+	for _, name := range []string{"kube-apiserver", "kube-scheduler", "coredns"} {
+		procs := "sys/fs/cgroup/kubepods/pod" + name + "/c0ffee/cgroup.procs"
+		// The process needs a moment to shut down, and then leaves its cgroup.
+		pod := exec.CommandContext(t.Context(), "/bin/sh", "-c",
+			`trap 'sleep 0.3; echo pod stopped >>"$1"; : >"$2"; exit' TERM; echo ready; while :; do sleep 0.1; done`, "sh", journal, filepath.Join(dir, procs))
+		ready, err := pod.StdoutPipe()
+		if err = errors.Join(err, pod.Start()); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = pod.Wait() }) // the end of the test kills the process
+		if _, err := ready.Read(make([]byte, 1)); err != nil {
+			t.Fatal(err)
+		}
+		pid := strconv.Itoa(pod.Process.Pid)
+		write("pids/"+name, pid)
+		write(procs, pid+"\n")
+		write("proc/"+pid+"/cgroup", "0::/kubepods/pod"+name+"/c0ffee\n")
+		write("var/log/pods/kube-system_"+name+"-emei_"+name+"/0.log", "")
+	}
+	step := &plan.Step{Rollout: &plan.Rollout{After: []resource.Check{{Kind: resource.CheckTakenUp}}}}
+	command := exec.CommandContext(t.Context(), "/bin/sh")
+	command.Stdin = strings.NewReader(fleet.ScriptHeader + service.StopControlPlaneScript(step, dir) + "systemctl restart kubelet.service\n")
+	command.Env = []string{"PATH=" + filepath.Join(dir, "bin") + ":" + os.Getenv("PATH"), "kinstall_token=ABCDEFGHIJKL"}
+	if out, err := command.CombinedOutput(); err != nil || len(out) > 0 {
+		t.Fatalf("%v: %s", err, out)
+	}
+	done, err := os.ReadFile(journal)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if diff := cmp.Diff("stop kubelet.service\npod stopped\npod stopped\nrestart kubelet.service\n", string(done)); diff != "" {
+		t.Errorf("done (-want +got):\n%s", diff)
 	}
 }
 

@@ -36,6 +36,9 @@ func applyUnit(ctx context.Context, t *task, u resource.Unit) (fact.Record, erro
 		read = service.DaemonReloadForNewUnit(u.Name)
 	}
 	script := u.BeforeStart + t.handOverScript(u) + service.RestartScript(u.Name, verb, u.NoBlock, read)
+	if verb == "restart" {
+		script = service.StopControlPlaneScript(t.item.Step, "") + script
+	}
 	if t.item.Change.RestartsContainers() {
 		script = service.StopContainers + script
 	}

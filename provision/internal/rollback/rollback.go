@@ -153,7 +153,7 @@ func RestartScripts(item plan.Item) (first, then string) {
 	if item.Change.Action == resource.Reload {
 		verb = "reload-or-restart"
 	}
-	script := service.RestartScript(u.Name, verb, u.Docker == nil, service.DaemonReload)
+	script := service.StopControlPlaneScript(item.Step, "") + service.RestartScript(u.Name, verb, u.Docker == nil, service.DaemonReload)
 	if u.Docker != nil {
 		script += service.StartContainers
 	}

@@ -2,7 +2,9 @@ package service
 
 import (
 	"fmt"
+	"slices"
 
+	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/shell"
@@ -77,6 +79,29 @@ fi
 // would keep its port in use.
 const KillOldPod = `if [ -n "$pod" ]; then kill -KILL $(cat "$pod"/*/cgroup.procs) 2>/dev/null || true; fi
 `
+
+// StopControlPlaneScript returns a script that runs before a step restarts its unit. It is empty
+// unless the step changes the minor version of a control-plane node's kubelet. It then stops the
+// kubelet and the control-plane pods. See FindOldPodScript for the string argument.
+//
+// A kubelet of another minor version gives the static pods new UIDs. It would start the new pods
+// while the old ones still hold their ports, so the new ones would crash and back off. It would
+// also kill the old pods without their grace period.
+func StopControlPlaneScript(step *plan.Step, system string) string {
+	if step.Rollout == nil || !slices.ContainsFunc(step.Rollout.After, func(c resource.Check) bool { return c.Kind == resource.CheckTakenUp }) {
+		return ""
+	}
+	script := "trap '' HUP INT TERM # the kubelet must always be started again\nsystemctl stop " + plan.KubeletUnit + "\npods=\n"
+	for _, name := range []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler"} {
+		script += FindOldPodScript(resource.StaticPod{Name: name}, system) + "pods=\"$pods $pod\"\n"
+	}
+	return script + fmt.Sprintf(`processes() { for pod in $pods; do cat "$pod"/*/cgroup.procs 2>/dev/null || true; done; }
+kill $(processes) 2>/dev/null || true
+waited=0
+while [ -n "$(processes)" ] && [ "$waited" -lt %d ]; do sleep 0.1; waited=$((waited+1)); done
+kill -KILL $(processes) 2>/dev/null || true
+`, oldPodTimeout*10)
+}
 
 // RestartPodScript returns a script that stops a static pod's process without changing the
 // manifest. The kubelet then starts a new process. The script does nothing if the process with the
