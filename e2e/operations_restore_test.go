@@ -200,7 +200,7 @@ func TestOperationsRestoreEncryptionKey(t *testing.T) {
 		}},
 		{"a restore re-encrypts the Secrets", func(t *testing.T) {
 			r := w.recoveryStep(t, 0, `kinstall restore lab.hcl wuxia.backup`)
-			if strings.Contains(r.stdout, "not checked") || strings.Contains(r.stdout, "stay invalid") {
+			if text := statusOneLine(r); strings.Contains(text, "not checked") || strings.Contains(text, "stay invalid") {
 				t.Errorf("a false alarm: %s", r)
 			}
 			w.recoveryWorked(t)

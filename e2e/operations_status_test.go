@@ -51,7 +51,7 @@ func statusHealthy(t *testing.T, w *world) {
 
 // statusFinds checks that a fault is reported. It waits until `kinstall status` prints the first of
 // the given texts. It then checks that both `kinstall status` and `kinstall plan` print all the
-// texts, and returns both outputs.
+// texts, and returns both outputs as one line.
 func statusFinds(t *testing.T, w *world, want ...string) string {
 	t.Helper()
 	var status result
@@ -72,7 +72,7 @@ func statusFinds(t *testing.T, w *world, want ...string) string {
 			t.Errorf("status and plan must both show %q", text)
 		}
 	}
-	return status.stdout + plan.stdout
+	return statusOneLine(status) + " " + statusOneLine(plan)
 }
 
 // statusWebhook returns an admission webhook for new pods. The webhook's Service has no endpoints.
