@@ -92,7 +92,8 @@ func TestNetworkBecomesDualStack(t *testing.T) {
 		r := w.run(t, args...)
 		// Ignore line wrapping.
 		said := strings.Join(strings.Fields(r.stdout+r.stderr), " ")
-		if r.code != 1 || !strings.Contains(said, "a node's pod network is immutable") {
+		const want = `cluster.pod_cidr_v6 can't change: the cluster has none, the inventory has "fd00:10:244::/56"; a node's pod subnet is immutable`
+		if r.code != 1 || !strings.Contains(said, want) {
 			t.Errorf("%s: %s", command, r)
 		}
 	}
