@@ -19,8 +19,12 @@ import (
 func TestAddonsHelm(t *testing.T) {
 	partOf(t, "addons")
 	earlier := buildEarlier(t, "0d469c76")
+	buildVersions(t, components.Previous())
 	inMirror(t, (*components.Builder).BuildHelm)
 	w := newWorld(t, "e2e-helm", kubernetes("single")...)
+	// The earlier kinstall does not support the default Kubernetes version.
+	w.edit(t, fmt.Sprintf("%q", components.Default().Kubernetes), fmt.Sprintf("%q", components.Previous().Kubernetes))
+	w.pinPreviousEtcd(t)
 	if !t.Run("add-ons of 0d469c76 are taken over", func(t *testing.T) { earlierAddons(t, w, filepath.Join(earlier, "kinstall")) }) {
 		return
 	}
@@ -142,7 +146,11 @@ spec:
 	w.apply(t)
 	w.kinstall = today
 	uids := func() string {
-		return w.mustKubectl(t, "get", "deployments,replicasets,configmaps,serviceaccounts,lamps,crds", "-A", "-o", "jsonpath={.items[*].metadata.uid}")
+		const format = "jsonpath={.items[*].metadata.uid}"
+		// List only the add-on's ReplicaSets. CoreDNS gets a new one, because its default version
+		// and its readiness probe have changed.
+		return w.mustKubectl(t, "get", "deployments,configmaps,serviceaccounts,lamps,crds", "-A", "-o", format) +
+			" " + w.mustKubectl(t, "get", "replicasets", "-n", "shop", "-o", format)
 	}
 	before := uids()
 	r := w.apply(t)
