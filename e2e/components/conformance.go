@@ -7,7 +7,7 @@ import (
 )
 
 // Agnhost is the pod image that the Kubernetes e2e tests of the default version use.
-const Agnhost = "registry.k8s.io/e2e-test-images/agnhost:2.63.0"
+const Agnhost = "registry.k8s.io/e2e-test-images/agnhost:2.66.1"
 
 // ConformanceTests returns the path of the e2e test binary in a mirror.
 func ConformanceTests(v Versions) string {
