@@ -40,6 +40,7 @@ type Host struct {
 // The keys of Host.Output.
 const (
 	Addresses          = "addresses"
+	EndpointAddresses  = "endpoint-addresses"
 	ContainerdDefaults = "containerd-defaults"
 	ContainerdLimit    = "containerd-limit"
 	RuncVersion        = "runc-version"

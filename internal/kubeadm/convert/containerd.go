@@ -35,8 +35,15 @@ func (c *converter) containerd(n *node, r *nodeRuntime) {
 
 	sandbox := at(imagesPlugin, "pinned_images", "sandbox")
 	r.sandbox = cmp.Or(config.take(sandbox), defaults.text(sandbox))
+	driver := "systemd"
 	if config.take(at(runtimePlugin, "containerd", "runtimes", "runc", "options", "SystemdCgroup")) != "true" {
-		r.own.set("cgroup_driver", "cgroupfs")
+		driver = "cgroupfs"
+		r.own.set("cgroup_driver", driver)
+	}
+	// The kubelet uses the driver of containerd 2, but can't ask containerd 1.7 for its driver.
+	own := cmp.Or(n.flags["cgroup-driver"], n.kubelet.text("cgroupDriver"), "cgroupfs")
+	if _, version := runtimeOf(n); strings.HasPrefix(version, "1.") && own != driver {
+		c.refuse(n, "Drain the node, and set the same cgroup driver in both.", "The kubelet uses the cgroup driver %s, but containerd uses %s.", own, driver)
 	}
 	delete(config, "version")
 	config = config.without(defaults, formerDefaults())

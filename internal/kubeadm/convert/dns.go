@@ -134,6 +134,12 @@ func convertCorefile(b *block, text, domain string) string {
 				return fmt.Sprintf("the dns block can't express the Corefile's use of the plugin %q", strings.Fields(directive)[0])
 			}
 		}
+		for _, plugin := range []string{"cache", "loadbalance", "loop"} {
+			has := slices.ContainsFunc(s.directives, func(d string) bool { return strings.Fields(d)[0] == plugin })
+			if s.zone == "." && !has && (plugin != "loop" || upstreams != nil) {
+				return fmt.Sprintf("the dns block can't omit the plugin %q", plugin)
+			}
+		}
 		switch {
 		case s.zone != "." && (upstreams == nil || strings.Contains(s.zone, ":")), s.zone == "." && !slices.Contains(s.directives, kubernetes):
 			return fmt.Sprintf("the dns block can't express the Corefile's zone %q", s.zone)

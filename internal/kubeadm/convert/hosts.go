@@ -84,6 +84,7 @@ func (c *converter) clusterBlock() {
 		if err == nil && advertised != n.address {
 			c.report(n, "node-ip", "Set the kubelet's --node-ip to the advertised address, or accept that the takeover does so.",
 				"The node's address is %s, but its API server advertises %s. kinstall uses one address for both.", n.address, advertised)
+			n.block.child("ssh", "").set("address", n.address.String()) // the import reached the node there
 			n.address = advertised
 		}
 	}
@@ -138,8 +139,12 @@ func (c *converter) endpoint() {
 	}
 	c.note("kinstall does not manage the endpoint %s. Keep it working, and make sure that new nodes can reach it.", c.kubeadm.ControlPlaneEndpoint)
 	// An external load balancer must reach all API servers, but a VIP on their own port leads to one.
+	addresses := []string{host}
+	for _, n := range c.masters {
+		addresses = append(addresses, strings.Fields(n.Output[EndpointAddresses])...)
+	}
 	holdsVIP := func(n *node) bool {
-		return n.kubeVIP || strings.Contains(n.Output[Addresses], " "+host+"/")
+		return n.kubeVIP || slices.ContainsFunc(addresses, func(a string) bool { return strings.Contains(n.Output[Addresses], " "+a+"/") })
 	}
 	if len(c.masters) == 1 || port != strconv.Itoa(inventory.APIPort) || !slices.ContainsFunc(c.masters, holdsVIP) {
 		c.tree.child("load_balancer", "external").required = true

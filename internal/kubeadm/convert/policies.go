@@ -226,6 +226,7 @@ func (k *component) admission() {
 		b.set("config_file", k.copyPath(file, false)) // the validation reports the error
 		return
 	}
+	var moves []string // pairs of old and new paths
 	for _, plugin := range objects(config["plugins"]) {
 		if name, _ := plugin["path"].(string); name != "" && plugin["configuration"] == nil {
 			var inner map[string]any
@@ -234,23 +235,28 @@ func (k *component) admission() {
 				plugin["configuration"] = inner
 			}
 		}
-		// Webhook plugins name a kubeconfig, which must stay at its path in the pod.
+		// Webhook plugins name a kubeconfig, which the pod needs too.
 		inner, _ := plugin["configuration"].(map[string]any)
 		for key, value := range flatten(inner) {
 			if name, _ := value.(string); name != "" && strings.HasSuffix(key, "kubeConfigFile") {
-				k.keepFile(name)
+				moves = append(moves, name+"\n", k.keepFile(name)+"\n")
 			}
 		}
 		content, _ = yaml.Marshal(config) // parsed YAML always encodes
 	}
-	b.set("config_file", k.save(file, content, false))
+	b.set("config_file", k.save(file, []byte(strings.NewReplacer(moves...).Replace(string(content))), false))
 }
 
-// keepFile makes sure that a path in the pod still exists after the takeover.
-func (k *component) keepFile(name string) {
+// keepFile makes sure that the pod still has a file after the takeover, and returns its path.
+func (k *component) keepFile(name string) string {
 	if m, _ := k.pod.resolve(name); m == nil || reserved(m.path) {
+		source := k.copyPath(name, true)
+		if reserved(name) {
+			name = extraDir + "/" + path.Base(source)
+		}
 		file := k.root.child(k.prefix, "").child("file", name)
-		file.set("source", k.copyPath(name, true))
+		file.set("source", source)
 		file.set("sensitive", true)
 	}
+	return name
 }

@@ -1,17 +1,21 @@
 package convert
 
 import (
-	"maps"
-	"slices"
+	"strconv"
 	"strings"
 )
 
-// inotifyLimits keeps the inotify limits that the nodes set at boot. A plan would otherwise refuse a
-// limit that is lower than kinstall's default.
+// inotifyLimits keeps the highest inotify limits that the nodes set at boot. A plan would otherwise
+// refuse a limit that is lower than kinstall's default.
 func (c *converter) inotifyLimits() {
 	limits := map[string]string{}
-	for _, n := range slices.Backward(c.nodes) { // the first node's values take precedence
-		maps.Copy(limits, n.inotifyLimits())
+	for _, n := range c.nodes {
+		for key, value := range n.inotifyLimits() {
+			highest, _ := strconv.Atoi(limits[key])
+			if limit, _ := strconv.Atoi(value); limit > highest {
+				limits[key] = value
+			}
+		}
 	}
 	c.tree.child("preparation", "").set("sysctls", limits)
 }

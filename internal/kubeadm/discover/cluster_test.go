@@ -88,6 +88,8 @@ func (h *testHost) DialContext(ctx context.Context, network, _ string) (net.Conn
 func (c *testCluster) addHost(name, address string) *testHost {
 	h := &testHost{t: c.t, root: c.t.TempDir()}
 	h.write("bin/uname", "#!/bin/sh\necho "+name+"\n")
+	h.write("bin/ip", "#!/bin/sh\necho '2: eth0    inet "+address+"/24 scope global eth0'\n")
+	h.write("bin/getent", "#!/bin/sh\n[ \"$3\" = first.example.com ] && echo '10.0.0.11       STREAM'\n")
 	h.write("bin/runc", "#!/bin/sh\necho runc version 1.3.0\n")
 	h.write("bin/systemctl", "#!/bin/sh\ncase $2$4 in *FragmentPath*) echo /containerd.service;; *kubelet.service) echo 1;; *containerd.service) echo 2;; *) echo 0;; esac\n")
 	h.write("proc/2/exe", "#!/bin/sh\ncat "+h.root+"/defaults.toml\n")

@@ -208,12 +208,58 @@ func TestNoPodSubnet(t *testing.T) {
 	for i := range c.nodes {
 		c.nodes[i].Spec.PodCIDRs = nil
 	}
+	c.hosts["cp1"].write("etc/sysctl.d/k8s.conf", "fs.inotify.max_user_watches=65536\n")
 	c.hosts["w1"].write("etc/sysctl.d/k8s.conf", "net.ipv4.ip_forward = 1\nfs.inotify.max_user_watches=524288\n")
 	r := must(c.read(""))
 	check(t, r, nil, `cluster "prod-example-com"`, `clusterCIDR = ""`, `"fs.inotify.max_user_watches" = "524288"`)
 	if bytes.Contains(r.Inventory, []byte("endpoint")) {
 		t.Error("the inventory pins the default endpoint")
 	}
+}
+
+// A name that leads to one API server is not a load balancer.
+func TestEndpointName(t *testing.T) {
+	for name, external := range map[string]bool{"first.example.com": false, "balancer.example.com": true} {
+		t.Run(name, func(t *testing.T) {
+			r := must(newCluster(t, "1.37", 3, podSubnet+"controlPlaneEndpoint: "+name+"\n", nil).read(""))
+			check(t, r, nil, `endpoint = "`+name+`:6443"`)
+			if got := bytes.Contains(r.Inventory, []byte(`load_balancer "external"`)); got != external {
+				t.Errorf("external load balancer: %t, want %t", got, external)
+			}
+		})
+	}
+}
+
+func TestCorefileWithoutLoop(t *testing.T) {
+	c := newCluster(t, "1.37", 1, podSubnet, nil)
+	c.objects["configmaps/coredns"] = bytes.Replace(c.objects["configmaps/coredns"], []byte(`loop\n`), []byte(`\n`), 1)
+	check(t, must(c.read("")), nil, `dns { kind = "none" }`)
+}
+
+func TestAdmissionKubeconfigInPKI(t *testing.T) {
+	c := newCluster(t, "1.37", 1, podSubnet+"apiServer: {extraArgs: [{name: admission-control-config-file, value: /etc/kubernetes/pki/admission.yaml}]}\n", map[string]string{
+		"etc/kubernetes/pki/hook.conf": webhook,
+		"etc/kubernetes/pki/admission.yaml": "apiVersion: apiserver.config.k8s.io/v1\nkind: AdmissionConfiguration\nplugins:\n- name: ValidatingAdmissionWebhook\n" +
+			"  configuration: {apiVersion: apiserver.config.k8s.io/v1, kind: WebhookAdmissionConfiguration, kubeConfigFile: /etc/kubernetes/pki/hook.conf}\n",
+	})
+	r := must(c.read(""))
+	check(t, r, nil, `file "/etc/kubernetes/extra/hook.conf"`)
+	if config := r.Files["files/admission.yaml"].Content; !bytes.Contains(config, []byte("kubeConfigFile: /etc/kubernetes/extra/hook.conf")) {
+		t.Errorf("the admission configuration:\n%s", config)
+	}
+}
+
+func TestNodeAddressIsNotAdvertised(t *testing.T) {
+	c := newCluster(t, "1.37", 2, podSubnet+"controlPlaneEndpoint: balancer.example.com\n", nil)
+	c.nodes[1].Status.Addresses[0].Address = "203.0.113.5"
+	check(t, must(c.read("")), []string{"node-ip"}, `address = "10.0.0.12"`, `ssh { address = "203.0.113.5" }`)
+}
+
+func TestCgroupDriversDiffer(t *testing.T) {
+	c := newCluster(t, "1.36", 1, podSubnet, nil)
+	c.nodes[1].Status.NodeInfo.ContainerRuntimeVersion = "containerd://1.7.24"
+	c.hosts["w1"].replace("etc/containerd/config.toml", "SystemdCgroup = true", "")
+	check(t, must(c.read("")), []string{"runtime.version", "The kubelet uses the cgroup driver systemd, but containerd uses cgroupfs"})
 }
 
 func TestPodSubnetContainsNodes(t *testing.T) {

@@ -39,6 +39,8 @@ const inspection = `
 PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/sbin
 uname -n | record hostname -
 ip -o address 2>/dev/null | record output ` + convert.Addresses + `
+endpoint=$(sed -n 's|^ *server: https://\([^:/]*\).*|\1|p' "$root/etc/kubernetes/admin.conf" 2>/dev/null | head -n 1)
+[ -z "$endpoint" ] || timeout 10 getent ahosts -- "$endpoint" | cut -d ' ' -f 1 | record output ` + convert.EndpointAddresses + `
 for unit in kubelet containerd; do
 	pid=$(systemctl show --property=MainPID --value "$unit.service" 2>/dev/null) || continue
 	p=$root/proc/$pid
