@@ -511,6 +511,11 @@ timeout 10 sh -c 'until grep -q "\"name\":\"later\"" /var/log/audit/kubernetes.l
 cd /etc/kubernetes/pki
 etcdctl --cacert etcd/ca.crt --cert apiserver-etcd-client.crt --key apiserver-etcd-client.key get /registry/secrets/writes/later | grep -qa k8s:enc:aescbc:v1:key2:`)
 		}},
+		{"a rollback is possible", func(t *testing.T) {
+			if r := m.run(t, "import", "-rollback", "-dry-run", m.inventory); r.code != 0 || !strings.Contains(r.stdout, "return etcd.service") {
+				t.Errorf("%s", r)
+			}
+		}},
 		{"finalize", m.finalize},
 	})
 }

@@ -105,6 +105,10 @@ const (
 // execute.
 func (d *Delta) reboots() *Delta {
 	r := &Delta{Plan: d.Plan, Observed: d.Observed, Unreachable: d.Unreachable}
+	if d.takingOver {
+		r.Problems = []Problem{{Host: Cluster, Summary: "a rolling reboot is not possible before the takeover from kubeadm is complete", Hint: "run `kinstall apply` first"}}
+		return r
+	}
 	r.Problems = r.TooFew()
 	hosts, run := r.skipRebooted(r.rebootCandidates())
 	r.addReboots(r.rebootBatches(hosts), run)

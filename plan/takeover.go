@@ -7,6 +7,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/internal/takeover"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -105,7 +106,7 @@ func (d *Delta) takeoverProblems(c takeover.Cluster) []Problem {
 	add(len(d.Skipped()) > 0, "-skip-unreachable")
 	add(p.restores != nil, "a restore")
 	add(p.rotates != "", "a rotation")
-	add(len(d.Leaving) > 0, "the removal of hosts")
+	add(slices.ContainsFunc(d.Leaving, func(l Departure) bool { return !l.Forgotten }), "the removal of hosts")
 	if d.Upgrade != nil {
 		add(true, "other versions ("+d.Upgrade.Software[0].String()+")")
 	}
@@ -141,6 +142,9 @@ func (p *Plan) resetRefusal(host string) Problem {
 func (p *Plan) endTakeover(observed Observed) *Delta {
 	c, file := p.imported(), quoted(p.Inventory.Path)
 	d := &Delta{Plan: p, Observed: observed, Unreachable: p.unreachable(observed), takingOver: true}
+	for _, h := range p.Inventory.Hosts {
+		d.Problems = append(d.Problems, preflight.CheckOwner(p.Inventory, h, observed.Hosts[h.Name])...)
+	}
 	d.refuseWrongMachines()
 	switch {
 	case len(d.Unreachable)+len(d.Problems) > 0:
@@ -155,6 +159,9 @@ func (p *Plan) endTakeover(observed Observed) *Delta {
 		d.Items = c.Rollback(observed)
 	case len(c.Pending(observed)) > 0:
 		d.Problems = []Problem{{Host: Cluster, Summary: "the takeover can't be finalized, because it is not complete on " + someHosts(c.Pending(observed)), Hint: "complete it first:\nkinstall apply " + file}}
+	case len(p.Departures(observed)) > 0:
+		d.Problems = []Problem{{Host: Cluster, Summary: "the takeover can't be finalized, because " + p.Departures(observed)[0].Name + " is missing from the inventory",
+			Hint: "use the inventory of the last apply. To remove the host, apply this inventory first"}}
 	default:
 		d.Items = c.Finalize(observed)
 	}
@@ -165,6 +172,9 @@ func (p *Plan) rollbackObstacles(c takeover.Cluster, observed Observed) []string
 	var obstacles []string
 	if hosts := c.Unreturnable(observed); len(hosts) > 0 {
 		obstacles = append(obstacles, "kubeadm's files are not saved on "+someHosts(hosts))
+	}
+	if hosts := c.Expired(observed); len(hosts) > 0 {
+		obstacles = append(obstacles, "kubeadm's certificates have expired on "+someHosts(hosts))
 	}
 	if changed := c.Changed(observed, c.Imported(observed)); len(changed) > 0 {
 		obstacles = append(obstacles, "there was a change of "+model.Enumerate(changed))
@@ -182,9 +192,15 @@ func (p *Plan) rollbackObstacles(c takeover.Cluster, observed Observed) []string
 		}
 	}
 	holders, _ := p.keyholders(observed)
+	complete := len(c.Pending(observed)) == 0
 	for _, name := range encryptableResources {
+		// After the takeover, a key that the inventory lacks is left from an unfinished key change,
+		// and some data may still need it.
+		extra := func(k resource.StorageKey) bool {
+			return complete && !k.Is(resource.InTheClear()) && !slices.ContainsFunc(p.keyring.Of(name), k.Is)
+		}
 		for _, h := range holders {
-			if !h.Ring.Of(name)[0].Is(p.keyring.Of(name)[0]) {
+			if ring := h.Ring.Of(name); !ring[0].Is(p.keyring.Of(name)[0]) || slices.ContainsFunc(ring, extra) {
 				return append(obstacles, "the API servers have other encryption keys than the inventory")
 			}
 		}

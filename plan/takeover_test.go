@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/layout"
@@ -265,5 +266,113 @@ resources:
 	ring, encrypts := takeover.Keys(facts, nil, nil)
 	if got, want := ring.Words("secrets"), "aescbc key new, also decrypts: aescbc key old, unencrypted"; !encrypts || got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// begunTakeover returns a cluster on whose hosts a takeover has saved kubeadm's files.
+func begunTakeover(t *testing.T) (*world, *Plan) {
+	t.Helper()
+	w, p := kubeadmWorld(t, importable(1)), importedPlan(t, importable(1), nil)
+	for name, o := range w.observeImported(p).Hosts {
+		w.host(name).state = o.Facts.Host.State
+		w.write(name, fact.OriginalsPath, []byte("file\t"+layout.KubeletKubeconfig+"\tkept\n"), resource.Ownership{})
+	}
+	w.host("master-0").state.Resources["host:worker-1"] = &fact.Record{Host: &fact.HostRecord{Address: "10.88.1.11", Roles: []string{inventory.RoleWorker}}}
+	return w, p
+}
+
+// completeTakeover records that kubeadm no longer runs any service.
+func (w *world) completeTakeover() {
+	for _, h := range w.hosts {
+		for _, record := range h.state.Resources {
+			record.Digest = ""
+		}
+	}
+}
+
+func TestUnsafeRollbackIsRefused(t *testing.T) {
+	t.Run("after an interrupted finalize", func(t *testing.T) {
+		w, p := begunTakeover(t)
+		w.write("master-0", fact.OriginalsPath, []byte("file\t"+layout.KubeletKubeconfig+"\tnone\n"), resource.Ownership{})
+		p = p.EndTakeover(TakeoverRollback)
+		wantOneProblem(t, p.Diff(w.observeImported(p)), "kubeadm's files are not saved on master-0")
+	})
+	t.Run("with another endpoint", func(t *testing.T) {
+		w, _ := begunTakeover(t)
+		p := importedPlan(t, importable(1), func(inv *inventory.Inventory) { inv.Cluster.Endpoint.Host = "api.example.com" }).EndTakeover(TakeoverRollback)
+		wantOneProblem(t, p.Diff(w.observeImported(p)), "a change of the API endpoint")
+	})
+	t.Run("during an unfinished decryption", func(t *testing.T) {
+		w, p := begunTakeover(t)
+		w.completeTakeover()
+		w.write("master-0", layout.EncryptionFile, []byte("keys"), resource.Ownership{})
+		w.write("master-0", layout.ManifestPath(layout.APIServerPod), []byte("--"+layout.EncryptionFlag+"="+layout.EncryptionFile), resource.Ownership{})
+		p = p.EndTakeover(TakeoverRollback)
+		observed := w.observeImported(p)
+		observed.Hosts["master-0"].Facts.Put(fact.Key{Kind: fact.KindKeyring, Name: layout.EncryptionFile},
+			fact.Value{Exists: true, Value: `# keys: {"secrets":[{"provider":"identity"},{"provider":"secretbox","name":"1"}]}`})
+		wantOneProblem(t, p.Diff(observed), "other encryption keys")
+	})
+	t.Run("with expired certificates", func(t *testing.T) {
+		w, p := begunTakeover(t)
+		p = p.EndTakeover(TakeoverRollback)
+		saved := fact.Certificates{Exists: true, PEM: w.testCA.issue(t, resource.Certificate{Validity: 24 * time.Hour})}
+		diff := func() *Delta {
+			observed := w.observeImported(p)
+			observed.Hosts["master-0"].Facts.Put(fact.Key{Kind: fact.KindCertificates, Name: "/var/lib/kinstall/originals/files" + layout.APIServerCertificate}, saved)
+			return p.Diff(observed)
+		}
+		if d := diff(); len(d.Problems) > 0 {
+			t.Errorf("before they expire: %q", d.Problems)
+		}
+		w.clock = w.clock.Add(48 * time.Hour)
+		wantOneProblem(t, diff(), "kubeadm's certificates have expired on master-0")
+	})
+}
+
+func TestFinalizeNeedsTheClustersInventory(t *testing.T) {
+	w, p := begunTakeover(t)
+	w.completeTakeover()
+	outdated := importable(1)
+	outdated.workers = 1
+	q := importedPlan(t, outdated, nil).EndTakeover(TakeoverFinalize)
+	wantOneProblem(t, q.Diff(w.observeImported(q)), "worker-1 is missing from the inventory")
+
+	w.host("worker-0").state.Cluster = "other"
+	p = p.EndTakeover(TakeoverFinalize)
+	wantOneProblem(t, p.Diff(w.observeImported(p)), `belongs to the cluster "other"`)
+}
+
+func TestTakeoverForgetsALostWorker(t *testing.T) {
+	w, _ := begunTakeover(t)
+	w.host("worker-1").down = true
+	rest := importable(1)
+	rest.workers = 1
+	p := importedPlan(t, rest, nil).Forget([]string{"worker-1"})
+	d := p.Diff(w.observeImported(p))
+	if len(d.Problems) > 0 || len(d.Leaving) != 1 {
+		t.Fatalf("%d hosts are removed, with the problems %q", len(d.Leaving), d.Problems)
+	}
+	keepsPhases(t, d, d.Graph())
+	dependenciesOf(t, d)
+}
+
+func TestNoRebootDuringTakeover(t *testing.T) {
+	w, p := begunTakeover(t)
+	p = p.Reboot(RebootOptions{})
+	wantOneProblem(t, p.Diff(w.observeImported(p)), "not possible before the takeover")
+}
+
+// kubeadm copies the proxy variables of its own environment into the manifests.
+func TestTakeoverHidesCredentialsInManifests(t *testing.T) {
+	w, p := begunTakeover(t)
+	manifest := layout.ManifestPath(layout.SchedulerPod)
+	w.write("master-0", manifest, []byte("env:\n- name: HTTPS_PROXY\n  value: http://user:hunter2@proxy.example.com\n"), resource.Ownership{Mode: 0o600, Owner: "root", Group: "root"})
+	items := p.Diff(w.observeImported(p)).byStep()
+	if change := items[NewStepID("master-0", layout.PodID(layout.SchedulerPod))].Change; change.Text != nil || !change.Sensitive {
+		t.Errorf("the plan shows %+v", change.Text)
+	}
+	if items[NewStepID("master-0", layout.PodID(layout.ControllerPod))].Change.Text == nil {
+		t.Error("the plan hides a manifest without credentials")
 	}
 }

@@ -38,13 +38,16 @@ func Queries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 	queries := []fact.Query{
 		{Kind: fact.KindFile, Name: layout.ManifestPath(layout.APIServerPod), Content: true},
 		{Kind: fact.KindFile, Name: resource.KubeadmEtcdManifest, Content: true},
-		{Kind: fact.KindFile, Name: fact.OriginalsPath},
+		{Kind: fact.KindFile, Name: fact.OriginalsPath, Content: true},
 	}
 	if h.Has(inventory.RoleEtcd) {
 		queries = append(queries, resource.Process{Host: h.Name, Pod: etcdPod}.Query())
 	}
 	if h.Has(inventory.RoleMaster) {
 		queries = append(queries, fact.Query{Kind: fact.KindCondition, Name: keysQuery, Script: keysScript})
+		for _, file := range savedCertificates {
+			queries = append(queries, fact.Query{Kind: fact.KindCertificates, Name: file})
+		}
 	}
 	return queries
 }

@@ -32,7 +32,12 @@ func (c Cluster) settings() map[string]string {
 	for _, name := range c.Keyring.Resources() {
 		keys = append(keys, name+": "+c.Keyring.Words(name))
 	}
+	endpoint := fmt.Sprint(inv.Cluster.Endpoint, inv.Cluster.Endpoint.Address)
+	if inv.LoadBalancer != nil {
+		endpoint += " " + inv.LoadBalancer.Kind
+	}
 	return map[string]string{
+		"the API endpoint":        endpoint,
 		"cluster.version":         inv.Cluster.Version,
 		"etcd.version":            inv.Etcd.Version,
 		"etcd.data_dir":           inv.Etcd.DataDir,
@@ -130,8 +135,8 @@ func (c Cluster) Begun(observed model.Observed) bool {
 	})) > 0
 }
 
-// secretLine matches the settings of kubeconfigs and of containerd that hold credentials.
-var secretLine = regexp.MustCompile(`(?im)^\W*(client-key-data|\w*password|\w*token|auth|authorization)\W*[:=]`)
+// secretLine matches the settings, flags and URLs that hold credentials.
+var secretLine = regexp.MustCompile(`(?im)^\W*(client-key-data|\w*password|\w*token|auth|authorization)\W*[:=]|(password|secret|token)=|://[^/\s]*@`)
 
 // handovers describes how a unit replaces kubeadm's service, as the fields of its change.
 var handovers = map[resource.ID][]resource.Field{
@@ -150,7 +155,7 @@ func Describe(item model.Item, facts fact.Set) {
 	if !isImported(facts) || !change.Changes() {
 		return
 	}
-	if change.Text != nil && id.Kind() == resource.KindFile && secretLine.MatchString(change.Text.Before) {
+	if change.Text != nil && (id.Kind() == resource.KindFile || isKubeadms(facts, id)) && secretLine.MatchString(change.Text.Before) {
 		change.Text, change.Sensitive = nil, true
 	}
 	if isKubeadms(facts, id) && (change.Action == resource.Restart || change.Action == resource.Update) {

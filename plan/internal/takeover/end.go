@@ -2,6 +2,7 @@ package takeover
 
 import (
 	"maps"
+	"path"
 	"slices"
 
 	"github.com/kinstall/kinstall/plan/fact"
@@ -18,9 +19,31 @@ import (
 var returnOrder = []resource.ID{layout.EtcdUnit, serverID, controllerID, schedulerID, proxyID, kubeletID, containerdID}
 
 // Unreturnable returns the hosts that a rollback can't return to kubeadm, because kinstall
-// installed them or because they were finalized.
+// installed them or because they were finalized. A host on which finalizing was interrupted still
+// counts as imported, but may no longer have kubeadm's files.
 func (c Cluster) Unreturnable(observed model.Observed) []string {
-	return c.hosts(observed, func(facts fact.Set) bool { return len(facts.Host.State.Resources) > 0 && !isImported(facts) })
+	deleted := fact.Original{Kind: fact.OriginalFile, Name: layout.KubeletKubeconfig, Value: fact.OriginalAbsent}
+	return c.hosts(observed, func(facts fact.Set) bool {
+		list, _ := facts.File(fact.OriginalsPath)
+		return len(facts.Host.State.Resources) > 0 && (!isImported(facts) || slices.Contains(fact.ParseOriginals(list.Content), deleted))
+	})
+}
+
+// savedCertificates are the saved copies of kubeadm's serving certificates. Nothing renews them.
+var savedCertificates = []string{
+	path.Dir(fact.OriginalsPath) + "/files" + layout.APIServerCertificate,
+	path.Dir(fact.OriginalsPath) + "/files" + layout.EtcdServerCert,
+}
+
+// Expired returns the hosts on which a rollback would restore an expired certificate.
+func (c Cluster) Expired(observed model.Observed) []string {
+	return c.hosts(observed, func(facts fact.Set) bool {
+		return slices.ContainsFunc(savedCertificates, func(file string) bool {
+			found, _ := facts.Certificates(file)
+			certificate, err := resource.ParseCertificate(found.PEM)
+			return err == nil && certificate.NotAfter.Before(facts.Host.Time)
+		})
+	})
 }
 
 // Rollback returns the steps that return the cluster to kubeadm. They run one at a time.
