@@ -194,8 +194,7 @@ func (d *Delta) reloadBalancers() {
 			continue
 		}
 		for _, drain := range step.Rollout.Drains {
-			found, err := d.Observed.Facts(drain.Host).File(drain.File.Path)
-			if err != nil || found.SHA256 != resource.SHA256(drain.Without) {
+			if !drain.InEffect(d.Observed) {
 				continue
 			}
 			unit := d.byStep()[NewStepID(drain.Host, layout.UnitID(drain.Unit))]

@@ -456,8 +456,16 @@ func TestUpgradeOfKubelets(t *testing.T) {
 // server. The next apply must first check that the server is healthy, and then add it back to the
 // load balancers. Only then may it drain and update the next server.
 func TestUpgradeReturnsDrainedServerToBalancers(t *testing.T) {
-	w := living(t, loadDraft(t, upgradable(35, 4)))
-	p := compileWith(t, loadDraft(t, upgradable(36, 3)), modelCA())
+	t.Run("same endpoint", func(t *testing.T) { resumeUpgradeWithDrainedServer(t, false) })
+	t.Run("a VIP is added", func(t *testing.T) { resumeUpgradeWithDrainedServer(t, true) })
+}
+
+func resumeUpgradeWithDrainedServer(t *testing.T, vip bool) {
+	from, to := upgradable(35, 4), upgradable(36, 3)
+	if vip {
+		from.balancers, to.balancers, to.vip = 3, 3, true
+	}
+	w, p := living(t, loadDraft(t, from)), compileWith(t, loadDraft(t, to), modelCA())
 	unit, pod := NewStepID("master-0", layout.UnitID(layout.NginxUnit)), resource.StaticPod{Path: layout.ManifestPath(layout.APIServerPod)}.ID()
 	var upstream resource.File
 	for _, s := range p.Steps {
@@ -491,6 +499,9 @@ func TestUpgradeReturnsDrainedServerToBalancers(t *testing.T) {
 		{NewStepID("master-0", pod), unit},
 		{NewStepID("master-2", pod), unit},
 	} {
+		if vip && c.then == unit {
+			continue // a new VIP must be up first, and it needs the load balancer
+		}
 		if !reaches(nodes, at[c.then], at[c.first]) {
 			t.Errorf("%s does not wait for %s", c.then, c.first)
 		}

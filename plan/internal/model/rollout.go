@@ -40,6 +40,13 @@ type Drain struct {
 	Without []byte
 }
 
+// InEffect reports whether the load balancer's host has the configuration without the API server.
+// An interrupted apply can leave that configuration behind.
+func (d Drain) InEffect(o Observed) bool {
+	found, err := o.Facts(d.Host).File(d.File.Path)
+	return err == nil && found.SHA256 == resource.SHA256(d.Without)
+}
+
 // The rolling update groups, in the order in which a plan lists them.
 const (
 	GroupEtcd                 = "etcd"

@@ -20,8 +20,8 @@ import (
 //     waits until that address is up.
 //   - When a host is removed, its flannel keys in etcd are deleted only after its flannel has
 //     stopped, because flannel would recreate them.
-//   - In a CA rotation, a load balancer that reads ca.crt replaces that file during its own rolling
-//     update. The other services that read the file restart after that.
+//   - If an interrupted apply left an API server out of the load balancers, the other API servers
+//     wait until the load balancers have added it back.
 type Phase struct {
 	Title   string // the title in a plan
 	name    string // the name in a step block's `before` and `after` (see inventory.Phases), or ""

@@ -34,6 +34,7 @@ func Rules() []Rule {
 		{"network-keys", "the old pod network's keys are deleted before etcd is removed", (*Graph).networkKeysFirst},
 		{"prepare-upgrade", "an upgrade changes etcd, then the runtimes, and imports all images before it changes an API server", (*Graph).prepareUpgrade},
 		{"upgrade-balancers", "load balancers must be able to drain an API server during its upgrade", (*Graph).upgradeBalancers},
+		{"drained-server", "an API server that an interrupted apply left out of the load balancers is updated and added back before the next one restarts", (*Graph).resumeDrainedServer},
 		{"version-skew", "no component may be newer than an API server, so an upgrade changes API servers, controllers, control-plane kubelets and worker kubelets in that order", (*Graph).upgradeInOrder},
 		{"upgrade-proxies", "kube-proxy is upgraded after its kubelet and all API servers", (*Graph).upgradeProxies},
 		{"add-virtual-ip", "clients switch to a virtual IP only after it is up and in every API server's certificate", (*Graph).virtualIPFirst},

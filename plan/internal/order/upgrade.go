@@ -91,9 +91,10 @@ func (g *Graph) upgradeBalancers() {
 		switch {
 		case !g.isAPIServer(item):
 		case !model.ControlPlaneRuns(g.Observed, item.Step.Host): // a new API server must not wait, because a balancer's health check may need it
-		case item.Change.Action == resource.Verify:
+		case item.Change.Action == resource.Verify && !g.AddsVirtualIP():
 			// An interrupted apply left this API server drained. Updating a balancer would add the
-			// server back, so the balancers wait until the server has passed its health check.
+			// server back, so the balancers wait until the server has passed its health check. With a
+			// new VIP they can't, because the server waits for the VIP.
 			g.follow(balancers, []model.StepID{item.Step.ID()})
 		default:
 			g.wait(item.Step.ID(), balancers...)
