@@ -35,6 +35,11 @@ func TestEarlierVersions(t *testing.T) {
 			w := newWorld(t, "e2e-earlier", parts...)
 			w.pinPreviousEtcd(t)
 			w.pinPreviousContainerd(t)
+			if version.commit == "10620eb" {
+				// The lab's machines share this machine's disk. With the default thresholds, the
+				// kubelet evicts all pods if less than 15% of that disk is free.
+				w.edit(t, "failCgroupV1 = false", "failCgroupV1 = false\nevictionHard = { \"imagefs.available\" = \"0%\", \"nodefs.available\" = \"0%\" }")
+			}
 
 			today := w.kinstall
 			w.kinstall = filepath.Join(tree, "kinstall")
