@@ -253,6 +253,7 @@ func TestMoveToConfinedPaths(t *testing.T) {
 
 	p := compileWith(t, inv, modelCA())
 	delta := p.Diff(w.observe(p))
+	keepsPhases(t, delta, delta.Graph())
 	items := delta.byStep()
 	for _, host := range inv.LoadBalancer.Hosts {
 		removal := items[NewStepID(host, resource.AuthorityFile{Path: layout.CAFile}.ID())]

@@ -43,6 +43,13 @@ func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 	}
 	addressComes := g.AddsVirtualIP()
 	for i := range nodes {
+		for j, item := range nodes[i].Items { // the steps of one rolling update run in this order
+			for _, later := range nodes[i].Items[j+1:] {
+				if slices.Contains(item.Step.After, later.Step.ID()) {
+					tb.Errorf("%s runs before its prerequisite %s", item.Step.ID(), later.Step.ID())
+				}
+			}
+		}
 		before := look(i)
 		if before < 0 || nodes[i].Turn == nil && nodes[i].Items[0].Change.Action == resource.NoOp {
 			continue

@@ -92,14 +92,21 @@ func (d *Delta) turns() []Turn {
 		}
 		d.Items[i].Step.Rollout = d.withoutNewPeers(step, d.withOldPorts(d.withoutUnreadyNode(step)))
 		turn := Turn{Step: step.ID(), Group: step.Rollout.Group, Down: !up, Unchanged: change.Action == resource.Verify}
-		claim := func(id StepID) {
+		inputs := slices.Concat(model.InputSteps(step.Host, resource.InputsOf(step.Resource)), dropInsOf[step.ID()])
+		var claim func(StepID)
+		claim = func(id StepID) {
 			if part := items[id]; part != nil && !claimed[id] && model.IsPart(*part, facts) {
 				claimed[id] = true
+				for _, before := range part.Step.After { // for example, HAProxy's configuration test needs the CA file
+					if slices.Contains(inputs, before) {
+						claim(before)
+					}
+				}
 				turn.Parts = append(turn.Parts, id)
 				turn.keep(*part, facts)
 			}
 		}
-		for _, id := range slices.Concat(model.InputSteps(step.Host, resource.InputsOf(step.Resource)), dropInsOf[step.ID()]) {
+		for _, id := range inputs {
 			// The proxy is set in two drop-ins. The second drop-in is not an input of the unit,
 			// because it causes no restart. It must still be rolled back together with the first.
 			if dir, proxy := strings.CutSuffix(string(id), "/"+layout.ProxyInput); proxy && items[id] != nil && model.IsPart(*items[id], facts) {
