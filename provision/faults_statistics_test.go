@@ -5,13 +5,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 )
 
 var update = flag.Bool("update", false, "write the fault injection statistics to docs/concepts/reliability.md")
@@ -42,7 +40,6 @@ func drawFaults(random *rand.Rand, boundaries int) (kinds []injectedFault, point
 // docs/concepts/reliability.md.
 type faultStatistics struct {
 	mu         sync.Mutex
-	begin      time.Time
 	boundaries map[string]int    // by scenario
 	tested     map[[2]string]int // by scenario and fault
 	recovered  map[[2]string]int
@@ -51,7 +48,7 @@ type faultStatistics struct {
 }
 
 func newFaultStatistics() *faultStatistics {
-	return &faultStatistics{begin: time.Now(), boundaries: map[string]int{}, tested: map[[2]string]int{}, recovered: map[[2]string]int{}}
+	return &faultStatistics{boundaries: map[string]int{}, tested: map[[2]string]int{}, recovered: map[[2]string]int{}}
 }
 
 // addScenario records the number of positions at which a fault can be injected in a scenario.
@@ -106,8 +103,8 @@ func (f *faultStatistics) String() string {
 		}
 		b.WriteString("\n")
 	}
-	fmt.Fprintf(&b, "\nOf %d combinations, %d were tested, and %d of these recovered. Scripts that overlapped with a script of another apply: %d. Files that were neither old nor new, or not in the plan: %d. The tests took %d minutes on %d processors.\n",
-		all, tested, recovered, f.overlaps, f.unexpected, int(time.Since(f.begin).Minutes()+0.5), runtime.NumCPU())
+	fmt.Fprintf(&b, "\nOf %d combinations, %d were tested, and %d of these recovered. Scripts that overlapped with a script of another apply: %d. Files that were neither old nor new, or not in the plan: %d.\n",
+		all, tested, recovered, f.overlaps, f.unexpected)
 	return b.String()
 }
 
