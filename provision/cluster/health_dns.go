@@ -97,7 +97,7 @@ func (h *healthCheck) rejectionsInLogs(ctx context.Context, pods []corev1.Pod) e
 	lines, seconds := int64(logLines), int64(2*watchRetry/time.Second)
 	panics.Each(len(pods), func(i int) {
 		options := &corev1.PodLogOptions{Container: "coredns", Timestamps: true, TailLines: &lines, SinceSeconds: &seconds}
-		logs[i], errs[i] = h.pods.Pods(metav1.NamespaceSystem).GetLogs(pods[i].Name, options).Do(ctx).Raw()
+		logs[i], errs[i] = h.readLog(ctx, metav1.NamespaceSystem, pods[i].Name, options)
 	})
 	var unread []string
 	for i := range pods {

@@ -8,6 +8,7 @@ import (
 	"path"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -163,6 +164,32 @@ func TestHealthChecks(t *testing.T) {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
 		})
+	}
+}
+
+// An API server fails one request to a kubelet after its client certificate was renewed.
+func TestLogRequestIsRetried(t *testing.T) {
+	const cause = "use of closed network connection"
+	for failures, want := range map[int32][]fact.Unchecked{
+		1: nil,
+		2: {{What: "whether CoreDNS can read the API", Why: cause, Nodes: []string{"a"}}},
+	} {
+		var requests atomic.Int32
+		ca, healthy := newTestCA(t), healthyAPI().serve(t)
+		server := serve(t, ca, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if path.Base(r.URL.Path) == "log" && requests.Add(1) <= failures {
+				respondStatus(w, http.StatusInternalServerError, "", cause)
+				return
+			}
+			healthy(w, r)
+		}), "kubernetes.default.svc")
+		got, err := newClient(t, ca, server).Health(testContext(t), true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if diff := cmp.Diff(want, got.Unchecked); diff != "" {
+			t.Errorf("with %d failed requests (-want +got):\n%s", failures, diff)
+		}
 	}
 }
 

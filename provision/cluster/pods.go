@@ -173,7 +173,7 @@ func (c *Client) lastLoggedError(ctx context.Context, pod *corev1.Pod) string {
 	ctx, cancel := context.WithTimeout(ctx, c.factor.Times(tryTimeout))
 	defer cancel()
 	running := slices.ContainsFunc(pod.Status.ContainerStatuses, func(s corev1.ContainerStatus) bool { return s.State.Running != nil })
-	log, err := c.pods.Pods(pod.Namespace).GetLogs(pod.Name, &corev1.PodLogOptions{Previous: running, TailLines: &lines}).DoRaw(ctx)
+	log, err := c.readLog(ctx, pod.Namespace, pod.Name, &corev1.PodLogOptions{Previous: running, TailLines: &lines})
 	text := strings.TrimSpace(string(log))
 	// If the kubelet can't find the log, it returns its own error message as the log text.
 	if err != nil || text == "" || strings.HasPrefix(text, "unable to retrieve container logs") {
@@ -181,4 +181,18 @@ func (c *Client) lastLoggedError(ctx context.Context, pod *corev1.Pod) string {
 	}
 	complaints := fact.Complaints(strings.Split(text, "\n"))
 	return "crashes: " + complaints[len(complaints)-1]
+}
+
+// readLog reads a pod's log, and retries once after a server error. An API server loads a renewed
+// client certificate when it next connects to a kubelet. It then closes all of its connections to
+// kubelets, including the new one, so that request fails.
+func (c *Client) readLog(ctx context.Context, namespace, pod string, options *corev1.PodLogOptions) ([]byte, error) {
+	result := c.pods.Pods(namespace).GetLogs(pod, options).Do(ctx)
+	if apierrors.IsInternalError(result.Error()) {
+		result = c.pods.Pods(namespace).GetLogs(pod, options).Do(ctx)
+	}
+	if err := result.Error(); err != nil { // unlike Raw's error, this has the server's message
+		return nil, err
+	}
+	return result.Raw()
 }
