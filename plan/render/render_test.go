@@ -47,7 +47,7 @@ type scene struct {
 
 // newScene returns a scene with four hosts that pass every preflight check.
 func newScene() *scene {
-	inv := &inventory.Inventory{Cluster: inventory.Cluster{Name: "wuxia", Version: "1.36.3",
+	inv := &inventory.Inventory{Cluster: inventory.Cluster{Name: "wuxia", Version: "1.37.3",
 		Endpoint: inventory.Endpoint{Host: "kubernetes.default.svc", Port: 8443}},
 		Network: inventory.Network{Kind: inventory.NetworkRoutes}}
 	s := &scene{plan: &plan.Plan{Inventory: inv}, observed: plan.Observed{Hosts: map[string]plan.Observation{}}}
@@ -57,7 +57,7 @@ func newScene() *scene {
 		{"emei", "10.27.52.72", "10.244.2.0/24", "10.244.2.1"},
 		{"huashan", "10.27.52.80", "10.244.3.0/24", "10.244.3.1"},
 	} {
-		inv.Hosts = append(inv.Hosts, inventory.Host{Name: h.name, Address: netip.MustParseAddr(h.address)})
+		inv.Hosts = append(inv.Hosts, inventory.Host{Name: h.name, Address: netip.MustParseAddr(h.address), Kubelet: &inv.Kubelet})
 		s.observed.Hosts[h.name] = plan.Observation{Facts: fact.NewSet(fact.Host{
 			Hostname: h.name, Time: now, OS: "debian", OSName: "Debian GNU/Linux 12 (bookworm)", Architecture: "amd64",
 			Addresses: []string{h.address}, State: fact.State{Cluster: "wuxia", Resources: map[string]*fact.Record{}},
@@ -390,25 +390,25 @@ func upgrade(*testing.T) *plan.Delta {
 			kubelets = "kubelet-masters"
 			s.plan.Inventory.Hosts[i].Roles = []string{inventory.RoleMaster}
 			for _, pod := range []struct{ name, group string }{{"kube-apiserver", "apiserver"}, {"kube-controller-manager", "controllers"}, {"kube-scheduler", "controllers"}} {
-				image := resource.Image{Reference: "registry.k8s.io/" + pod.name + ":v1.36.3", SHA256: resource.SHA256([]byte(pod.name))}
-				r := resource.StaticPod{Name: pod.name, Node: host, Path: "/etc/kubernetes/manifests/" + pod.name + ".yaml", Manifest: manifest(pod.name, "1.36.3"), Inputs: []resource.Input{image}}
+				image := resource.Image{Reference: "registry.k8s.io/" + pod.name + ":v1.37.3", SHA256: resource.SHA256([]byte(pod.name))}
+				r := resource.StaticPod{Name: pod.name, Node: host, Path: "/etc/kubernetes/manifests/" + pod.name + ".yaml", Manifest: manifest(pod.name, "1.37.3"), Inputs: []resource.Input{image}}
 				s.want(host, image)
 				s.found(host, fact.KindImage, image.Reference, fact.Image{Observable: true})
-				s.foundFile(host, r.Path, manifest(pod.name, "1.35.4"), 0o600)
+				s.foundFile(host, r.Path, manifest(pod.name, "1.36.3"), 0o600)
 				s.found(host, fact.KindStaticPod, pod.name, fact.Pod{UID: "1", Running: true})
-				s.recorded(host, r.ID(), fact.Record{Digest: "0600 root:root", Files: map[string]string{r.Path: resource.SHA256([]byte(manifest(pod.name, "1.35.4")))}})
+				s.recorded(host, r.ID(), fact.Record{Digest: "0600 root:root", Files: map[string]string{r.Path: resource.SHA256([]byte(manifest(pod.name, "1.36.3")))}})
 				s.plan.Steps = append(s.plan.Steps, plan.Step{Host: host, Resource: r, After: []plan.StepID{plan.NewStepID(host, image.ID())},
 					Rollout: &plan.Rollout{Group: pod.group, After: []resource.Check{process(host, "", pod.name)}}})
 			}
 		} else {
 			s.plan.Inventory.Hosts[i].Roles = []string{inventory.RoleWorker}
 		}
-		kubelet := resource.Artifact{Name: "kubelet", Version: "1.36.3", SHA256: resource.SHA256([]byte("1.36.3")), Members: []resource.Member{{To: "/usr/local/bin/kubelet"}}}
+		kubelet := resource.Artifact{Name: "kubelet", Version: "1.37.3", SHA256: resource.SHA256([]byte("1.37.3")), Members: []resource.Member{{To: "/usr/local/bin/kubelet"}}}
 		s.found(host, fact.KindFile, "/usr/local/bin/kubelet", fact.File{Exists: true, Type: "file", Mode: 0o755, Owner: "root", Group: "root", SHA256: "1"})
-		s.recorded(host, kubelet.ID(), fact.Record{Digest: resource.SHA256([]byte("1.35.4")), Version: "1.35.4", Files: map[string]string{"/usr/local/bin/kubelet": "1"}})
+		s.recorded(host, kubelet.ID(), fact.Record{Digest: resource.SHA256([]byte("1.36.3")), Version: "1.36.3", Files: map[string]string{"/usr/local/bin/kubelet": "1"}})
 		unit := resource.Unit{Name: "kubelet.service", Inputs: []resource.Input{kubelet}}
 		s.found(host, fact.KindUnit, unit.Name, fact.Unit{LoadState: "loaded", ActiveState: "active", UnitFileState: "enabled"})
-		s.recorded(host, unit.ID(), fact.Record{Inputs: map[string]string{string(kubelet.ID()): resource.SHA256([]byte("1.35.4"))}})
+		s.recorded(host, unit.ID(), fact.Record{Inputs: map[string]string{string(kubelet.ID()): resource.SHA256([]byte("1.36.3"))}})
 		s.plan.Steps = append(s.plan.Steps, plan.Step{Host: host, Resource: kubelet}, plan.Step{Host: host, Resource: unit, After: []plan.StepID{plan.NewStepID(host, kubelet.ID())},
 			Rollout: &plan.Rollout{Group: kubelets, After: []resource.Check{process(host, unit.Name, ""), {Kind: resource.CheckNode, Host: host}}}})
 	}
@@ -527,7 +527,7 @@ func health(*testing.T) *plan.Delta {
 	}
 	var log []string
 	for i := range 8 {
-		log = append(log, fmt.Sprintf("I0314 09:26:5%d.000000    1234 server.go:487] \"Kubelet version\" kubeletVersion=\"v1.36.3\"", i))
+		log = append(log, fmt.Sprintf("I0314 09:26:5%d.000000    1234 server.go:487] \"Kubelet version\" kubeletVersion=\"v1.37.3\"", i))
 	}
 	log = append(log, `E0314 09:26:58.000000    1234 run.go:72] "command failed" err="failed to parse kubelet flag: unknown flag: --no-such-flag"`)
 	unit("shaolin", fact.Unit{ActiveState: "activating", SubState: "auto-restart", Result: "exit-code", ExecMainCode: 1, ExecMainStatus: 1, NRestarts: 7, Log: strings.Join(log, "\n")})
