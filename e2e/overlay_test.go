@@ -12,7 +12,7 @@ import (
 
 // overlay merges the blocks of other HCL files into an inventory, and returns the merged text. An
 // attribute from one of these files replaces the inventory's attribute. The exception is
-// `settings`: the two maps are merged, and the inventory's value wins if both have the same key.
+// `settings`: the two maps are merged, and only keys that both have are replaced.
 func overlay(t *testing.T, inventory string, parts ...string) []byte {
 	t.Helper()
 	parse := func(path string) *hclwrite.File {
@@ -39,7 +39,7 @@ func overlay(t *testing.T, inventory string, parts ...string) []byte {
 			for _, name := range slices.Sorted(maps.Keys(attributes)) {
 				value := attributes[name].Expr().BuildTokens(nil)
 				if said := own.Body().GetAttribute(name); said != nil && name == "settings" {
-					value = hclwrite.TokensForFunctionCall("merge", value, said.Expr().BuildTokens(nil))
+					value = hclwrite.TokensForFunctionCall("merge", said.Expr().BuildTokens(nil), value)
 				}
 				own.Body().SetAttributeRaw(name, value)
 			}

@@ -53,12 +53,16 @@ artifacts {
   source = var.mirror
 }
 
-# The lab's kernel may use cgroup v1.
 kubelet {
   settings = {
+    # The lab's kernel may use cgroup v1.
     failCgroupV1 = false
     cgroupDriver = "cgroupfs"
     failSwapOn   = false
+
+    # The machines share your disk. Keep pods and images even if it is almost full.
+    evictionHard                = { "memory.available" = "100Mi", "nodefs.available" = "0%", "imagefs.available" = "0%" }
+    imageGCHighThresholdPercent = 100
   }
 }
 

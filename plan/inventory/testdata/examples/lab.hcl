@@ -81,8 +81,14 @@ kubelet {
   serving_certificates = "planned"
   settings = {
     cgroupDriver = "cgroupfs"
-    failCgroupV1 = false
-    failSwapOn   = false
+    evictionHard = {
+      "imagefs.available" = "0%"
+      "memory.available"  = "100Mi"
+      "nodefs.available"  = "0%"
+    }
+    failCgroupV1                = false
+    failSwapOn                  = false
+    imageGCHighThresholdPercent = 100
   }
 }
 
