@@ -424,5 +424,27 @@ current-context: guard
 				t.Errorf("on the host: %s", got)
 			}
 		}},
+		{"apply waits for a scheduler that lost its Lease", func(t *testing.T) {
+			// With this deadline, the scheduler exits during every restart of the API server.
+			w.edit(t, "api_server {", "scheduler {\n  args = { leader-elect-renew-deadline = \"1s\", leader-elect-retry-period = \"500ms\" }\n}\n\napi_server {")
+			leader := func() string {
+				return w.mustKubectl(t, "-n", "kube-system", "get", "lease", "kube-scheduler", "-o", "jsonpath={.spec.holderIdentity}")
+			}
+			first := leader()
+			w.apply(t)
+			var before string
+			eventually(t, time.Minute, "the new scheduler has the Lease", func() string {
+				if before = leader(); before == first || before == "" {
+					return fmt.Sprintf("the leader is %q", before)
+				}
+				return ""
+			})
+			w.edit(t, "v = 2", "v = 1")
+			r := w.apply(t)
+			if after := leader(); after == before || after == "" || strings.Contains(r.stderr, "could not confirm") {
+				t.Errorf("the leader was %q, and is %q: %s", before, after, r)
+			}
+			w.unchanged(t)
+		}},
 	})
 }

@@ -28,6 +28,22 @@ func (d *Delta) apiOutages() []DestructiveChange {
 	return all
 }
 
+// InterruptedLeases returns the names of the leader election Leases that can't be renewed while
+// this delta makes the API unavailable. It omits a component that does not use its default Lease.
+func (d *Delta) InterruptedLeases() []string {
+	if len(d.apiOutages()) == 0 {
+		return nil
+	}
+	var names []string
+	if usesDefaultLease(d.Plan.Inventory.ControllerManager.Args) {
+		names = append(names, layout.ControllerPod)
+	}
+	if usesDefaultLease(d.Plan.Inventory.Scheduler.Args) {
+		names = append(names, layout.SchedulerPod)
+	}
+	return names
+}
+
 // outageCause says how an item interrupts the API, or returns "" if it does not.
 func (d *Delta) outageCause(item Item) string {
 	host, id := item.Step.Host, item.Step.Resource.ID()

@@ -154,3 +154,26 @@ func TestDestructiveChanges(t *testing.T) {
 		})
 	}
 }
+
+func TestInterruptedLeases(t *testing.T) {
+	a := newTestCA(t)
+	single := func(inv *inventory.Inventory) { inv.Hosts = without(inv, "shaolin", "wudang").Hosts }
+	verbose := func(inv *inventory.Inventory) { inv.APIServer.Args = map[string]string{"v": "4"} }
+	renamed := func(inv *inventory.Inventory) {
+		inv.Scheduler.Args = map[string]string{"leader-elect-resource-name": "other"}
+	}
+	for name, tt := range map[string]struct {
+		installed []func(*inventory.Inventory)
+		want      []string
+	}{
+		"three API servers": {},
+		"one API server":    {[]func(*inventory.Inventory){single}, []string{"kube-controller-manager", "kube-scheduler"}},
+		"a renamed Lease":   {[]func(*inventory.Inventory){single, renamed}, []string{"kube-controller-manager"}},
+	} {
+		old, p := labWith(t, a, tt.installed...), labWith(t, a, append(tt.installed, verbose)...)
+		got := p.Diff(becomes(t, a, old, p)).InterruptedLeases()
+		if diff := cmp.Diff(tt.want, got); diff != "" {
+			t.Errorf("%s (-want +got):\n%s", name, diff)
+		}
+	}
+}

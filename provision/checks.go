@@ -37,6 +37,8 @@ type checker interface {
 	// hasRead returns nil if a host's API server has loaded the encryption configuration with the
 	// given digest. The time argument is when the file was written.
 	hasRead(ctx context.Context, host, digest string, since time.Time) error
+	// waitRenewed waits until each of the named leader election Leases has been renewed.
+	waitRenewed(ctx context.Context, leases []string) error
 	// The method gate waits until the condition of g is met.
 	gate(ctx context.Context, g resource.Gate, report func(string)) error
 }

@@ -127,6 +127,7 @@ func (r *run) execute() (*Report, error) {
 		r.dispatch()
 	}
 	r.verifyStarted()
+	r.verifyLeaders()
 	if err := r.executor.flush(r.work, slices.Sorted(maps.Keys(r.executor.progress))); r.firstErr == nil {
 		r.firstErr = err
 	}

@@ -36,6 +36,8 @@ func (c *fakeChecks) note(what string) {
 	c.asked = append(c.asked, what)
 }
 
+func (c *fakeChecks) waitRenewed(context.Context, []string) error { return nil }
+
 func (c *fakeChecks) processes(_ context.Context, _ plan.Rollout) (processes, error) {
 	return processes{identity: c.runs}, nil
 }
