@@ -87,13 +87,13 @@ test-networks: build ## test each pod network, network policies, and Docker with
 
 .PHONY: test-changes
 test-changes: export KINSTALL_TESTS = changes
-test-changes: build ## test rolling updates, rollbacks, scaling of nodes and etcd, and upgrades (100 minutes)
+test-changes: build ## test rolling updates, rollbacks, scaling of nodes and etcd, and upgrades (75 minutes)
 	$(GO) test -count 1 -timeout 90m -run '^(TestSimul|TestRolloutGuarantees|TestUpgradeInterrupted|TestKeyChangesKeepDataReadable)' ./plan ./plan/keyring ./plan/rollout -rapid.checks=500 -rapid.seed=$$(date +%s)
 	$(E2E) -run '^Test(Changes.*|Members|Hosts|Upgrade)$$' ./e2e
 
 .PHONY: test-access
 test-access: export KINSTALL_TESTS = access
-test-access: build ## test CAs, registries, secrets, authentication, and key and certificate changes (40 minutes)
+test-access: build ## test CAs, registries, secrets, authentication, and key and certificate changes (20 minutes)
 	$(E2E) -run '^Test(Authorities|Registries|Secrets|Joining|Authentication|Encryption)$$' ./e2e
 
 .PHONY: test-operations
@@ -103,7 +103,7 @@ test-operations: build ## test teams, lost keys, dangerous edits, etcd failures,
 
 .PHONY: test-addons
 test-addons: export KINSTALL_TESTS = addons
-test-addons: build ## test add-ons, custom steps, bundles and mirror hosts; requires micromamba (40 minutes)
+test-addons: build ## test add-ons, custom steps, bundles and mirror hosts; requires micromamba (20 minutes)
 	$(E2E) -run '^TestAddons' ./provision
 	$(E2E) -run '^Test(Addons.*|ReadyAddons|Steps|Offline.*|LargeSite)$$' ./e2e
 
@@ -134,7 +134,7 @@ test-availability: build ## test load balancer changes, power failures and rolli
 
 .PHONY: test-examples
 test-examples: export KINSTALL_TESTS = examples
-test-examples: build ## apply each example inventory twice, on fresh machines (50 minutes)
+test-examples: build ## apply each example inventory twice, on fresh machines (20 minutes)
 	$(E2E) -run '^TestExamples$$' ./e2e
 
 .PHONY: test-vm
