@@ -127,10 +127,10 @@ func (r *run) execute() (*Report, error) {
 		r.dispatch()
 	}
 	r.verifyStarted()
-	r.verifyLeaders()
 	if err := r.executor.flush(r.work, slices.Sorted(maps.Keys(r.executor.progress))); r.firstErr == nil {
 		r.firstErr = err
 	}
+	r.verifyLeaders()
 	r.report.Elapsed = time.Since(begin)
 	r.report.Connections, r.report.Execs = r.executor.Fleet.Counts()
 	return r.report, r.overallError()
