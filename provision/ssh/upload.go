@@ -15,7 +15,8 @@ type File struct {
 	Content io.Reader
 	Size    int64 // number of bytes to read from Content
 	// Progress, if set, receives the number of bytes read so far. About 2 MB of them may still be
-	// in transit. It is never called concurrently.
+	// in transit. It is never called concurrently, but it may be called shortly after a canceled
+	// Upload has returned.
 	Progress func(sent int64)
 }
 

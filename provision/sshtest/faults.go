@@ -63,11 +63,11 @@ func (s *Server) NoSFTP(on bool) {
 }
 
 // Freeze blocks all traffic in both directions without closing anything, like a cut cable. Thaw
-// resumes it.
+// resumes it. After Close was called, Freeze does nothing, so that the connections can end.
 func (s *Server) Freeze() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.faults.frozen == nil {
+	if s.faults.frozen == nil && !s.closed {
 		s.faults.frozen = make(chan struct{})
 	}
 }
