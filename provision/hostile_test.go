@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"testing"
@@ -60,6 +61,7 @@ func replaceAnswer(t *testing.T, answer, label, text string) string {
 // The function peak samples the process's memory use until the returned function is called. That
 // function returns the largest increase, in bytes.
 func peak() (stop func() uint64) {
+	percent := debug.SetGCPercent(100) // the limits assume the default of GOGC
 	runtime.GC()
 	var stats runtime.MemStats
 	read := func() uint64 {
@@ -85,6 +87,7 @@ func peak() (stop func() uint64) {
 	return func() uint64 {
 		close(end)
 		<-ended
+		debug.SetGCPercent(percent)
 		return highest - before
 	}
 }
