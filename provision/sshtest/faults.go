@@ -63,7 +63,7 @@ func (s *Server) NoSFTP(on bool) {
 }
 
 // Freeze blocks all traffic in both directions without closing anything, like a cut cable. Thaw
-// resumes it. After Close was called, Freeze does nothing, so that the connections can end.
+// resumes it. On a closed server, Freeze does nothing, so that the connections can end.
 func (s *Server) Freeze() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
