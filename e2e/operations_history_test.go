@@ -91,6 +91,14 @@ func TestOperationsHistory(t *testing.T) {
 				t.Errorf("the top of the plan lacks %q", want)
 			}
 		}
+		saved := filepath.Join(t.TempDir(), "outdated.plan")
+		colleague.mustRun(t, "plan", "-out", saved, colleague.inventory)
+		for _, args := range [][]string{{"apply", "-yes", colleague.inventory}, {"apply", saved}, {"rotate", "-yes", colleague.inventory, "etcd"}, {"reset", "-yes", "-host", "huashan", colleague.inventory}} {
+			if r := colleague.run(t, args...); r.code != 1 || !strings.Contains(r.stderr, "the inventory is outdated") {
+				t.Errorf("%v: %s", args, r)
+			}
+		}
+		w.unchanged(t)
 		if stored := w.ssh(t, "taishan", "zcat "+fact.HistoryPath); strings.Contains(stored, strings.TrimSpace(string(key))) {
 			t.Error("the history holds the encryption key")
 		}
@@ -111,12 +119,42 @@ func TestOperationsHistory(t *testing.T) {
 
 	t.Run("a deliberate revert", func(t *testing.T) {
 		w.edit(t, `"south"`, `"east"`)
-		historyExpectUndoes(t, w, `host "huashan".labels.zone`)
+		historyExpectUndoes(t, w, `host "huashan".labels.zone`) // another directory made the change
 		saved := filepath.Join(t.TempDir(), "revert.plan")
 		w.mustRun(t, "plan", "-out", saved, w.inventory)
 		w.apply(t, "-limit", "songshan") // a new history entry does not invalidate the saved plan
-		w.mustRun(t, "apply", saved)
+		w.mustRun(t, "apply", "-allow-revert", saved)
 		w.unchanged(t)
+	})
+
+	t.Run("git revert in CI needs no flag", func(t *testing.T) {
+		repository := historyCheckout(t, w, t.TempDir())
+		job := func(script string) result {
+			t.Helper()
+			repository.shell(t, script)
+			runner := repository.gitClone(t)
+			runner.mustRun(t, "recover", runner.inventory)
+			return runner.run(t, "apply", "-yes", runner.inventory)
+		}
+		for _, c := range []struct {
+			script, zone string
+			code         int
+		}{
+			{"git init --quiet && git add inventory.hcl " + toolboxFile + " && git commit --quiet -m first && sed -i s/east/west/ inventory.hcl && git commit --quiet -am west", "west", 0},
+			{"git checkout --quiet -b old HEAD~", "west", 1},
+			{"git checkout --quiet - && git revert --no-edit HEAD", "east", 0},
+		} {
+			if r := job(c.script); r.code != c.code || w.mustKubectl(t, "get", "node", "huashan", "-o", "jsonpath={.metadata.labels.zone}") != c.zone {
+				t.Errorf("after %s: %s", c.script, r)
+			}
+		}
+	})
+
+	t.Run("a quota below the size of etcd's database", func(t *testing.T) {
+		small := historyCheckout(t, w, t.TempDir())
+		small.edit(t, songshan, songshan+"etcd {\n  args = { quota-backend-bytes = 500000 }\n}\n")
+		small.expectRun(t, 1, "is too small for its database", "apply", "-yes")
+		w.mustKubectl(t, "create", "configmap", "writable")
 	})
 
 	swapped := func(t *testing.T) {

@@ -93,6 +93,11 @@ type History struct {
 	Err    error // why the history is unknown
 }
 
+// Outdated reports whether the delta undoes an apply that the inventory is not derived from.
+func (h History) Outdated() bool {
+	return slices.ContainsFunc(h.Undone, func(u history.Undo) bool { return !u.Deliberate })
+}
+
 // History compares the inventory with the applies that the hosts have recorded.
 func (d *Delta) History() History {
 	s := d.storedHistory()
@@ -103,7 +108,7 @@ func (d *Delta) History() History {
 	if d.Summary().Changes()+len(d.Later)+len(d.Problems) == 0 {
 		return h
 	}
-	h.Undone = slices.DeleteFunc(s.log.Undone(d.Plan.fingerprints), func(u history.Undo) bool {
+	h.Undone = slices.DeleteFunc(s.log.Undone(d.Plan.fingerprints, d.Observed.Checkout), func(u history.Undo) bool {
 		host := hostOfSetting(u.Setting)
 		named := d.Plan.reset != nil && slices.ContainsFunc(d.Plan.reset.hosts, func(h inventory.Host) bool { return h.Name == host })
 		return named || d.leavesOut(host)
@@ -151,7 +156,7 @@ func (d *Delta) HistoryAtStart(run Run) HistoryFile {
 
 // HistoryOnSuccess returns the history file to write after all steps have succeeded. If the apply
 // changed nothing, the result is empty, unless a host's history is missing, outdated or has
-// different settings.
+// different settings, or lacks a commit that has these settings.
 func (d *Delta) HistoryOnSuccess(run Run) HistoryFile {
 	s := d.storedHistory()
 	hosts := slices.Concat(s.installed, s.fresh)
@@ -159,7 +164,7 @@ func (d *Delta) HistoryOnSuccess(run Run) HistoryFile {
 		return HistoryFile{}
 	}
 	next := d.appendRun(s, run, true)
-	if d.Summary().Changes() == 0 && s.inSync && maps.Equal(next.Settings, s.log.Settings) {
+	if d.Summary().Changes() == 0 && s.inSync && maps.Equal(next.Settings, s.log.Settings) && !s.log.GainsCommit(d.Observed.Checkout) {
 		return HistoryFile{}
 	}
 	next.Serial++ // a higher serial number makes this file newer than the file from HistoryAtStart
@@ -177,7 +182,7 @@ func (d *Delta) appendRun(s storedHistory, run Run, succeeded bool) history.Log 
 		s.log.Settings = d.settingsBeforeHistory()
 	}
 	undone := map[string]bool{}
-	for _, u := range s.log.Undone(d.Plan.fingerprints) {
+	for _, u := range s.log.Undone(d.Plan.fingerprints, d.Observed.Checkout) {
 		undone[u.Setting] = true
 	}
 	pending := func(setting string) bool {
@@ -185,7 +190,7 @@ func (d *Delta) appendRun(s storedHistory, run Run, succeeded bool) history.Log 
 		done := complete || succeeded && d.Plan.index().Covers(host)
 		return d.leavesOut(host) || undone[setting] && !done
 	}
-	return s.log.Append(history.Apply{By: run.By, Time: run.Time, Inventory: run.Inventory, Partial: !complete}, d.Plan.fingerprints, pending)
+	return s.log.Append(history.Apply{By: run.By, Time: run.Time, Inventory: run.Inventory, Partial: !complete}, d.Plan.fingerprints, d.Observed.Checkout, pending)
 }
 
 // settingsBeforeHistory estimates the current settings of a cluster that has no history, because an

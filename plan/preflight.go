@@ -12,14 +12,17 @@ import (
 func (d *Delta) runPreflight() {
 	p, x, observed := d.Plan, d.Plan.index(), d.Observed
 	var memberProblems, keyProblems []Problem
+	var snapshotSize int64
 	if p.restores == nil {
 		d.members, memberProblems = memberChanges(p, observed)
+	} else {
+		snapshotSize = p.restores.Size
 	}
 	d.keys, keyProblems = keyChanges(p, observed)
 	d.Problems = slices.Concat(
 		preflight.CheckHosts(x, observed, d.Unreachable),
 		preflight.CheckConnectivity(x, observed, d.Unreachable),
-		preflight.CheckEtcdSpace(x, observed),
+		preflight.CheckEtcdSpace(x, observed, snapshotSize),
 		preflight.CheckIdentities(x, observed),
 		memberProblems,
 		keyProblems,

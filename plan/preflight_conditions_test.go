@@ -294,17 +294,25 @@ func TestPreflightClockSkew(t *testing.T) {
 	}
 }
 
-// A full etcd database is reported as a problem, unless the plan raises the quota.
+// A plan is refused if etcd's database would not fit into the quota after the apply.
 func TestPreflightEtcdQuota(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		full   bool
+		size, snapshot int64
 		quota  string // the value of quota-backend-bytes in the inventory
 		config string // the observed content of etcd's configuration file; "" if it matches the plan
 		want   bool
 	}{
 		{name: "healthy"},
 		{name: "full", full: true, want: true},
+		{name: "lowered below the size", size: 20 << 20, quota: "16777216", config: "ETCD_NAME=\"a\"\n", want: true},
+		{name: "lowered to the size", size: 16<<20 - 4096, quota: "16777216", config: "ETCD_QUOTA_BACKEND_BYTES=\"-1\"\n", want: true},
+		{name: "lowered, and still above the size", size: 8 << 20, quota: "16777216", config: "ETCD_NAME=\"a\"\n"},
+		{name: "removed, and the default is too small", size: 3 << 30, config: "ETCD_QUOTA_BACKEND_BYTES=\"8589934592\"\n", want: true},
+		{name: "full, and not raised enough", full: true, size: 20 << 20, quota: "17777216", config: "ETCD_QUOTA_BACKEND_BYTES=\"16777216\"\n", want: true},
+		{name: "full, and the quota is disabled", full: true, size: 3 << 30, quota: "-1", config: "ETCD_NAME=\"a\"\n"},
+		{name: "a backup is larger than the quota", snapshot: 3 << 30, want: true},
 		{name: "full, and the quota is raised", full: true, quota: "8589934592", config: "ETCD_QUOTA_BACKEND_BYTES=\"16777216\"\n"},
 		{name: "full, and raised above the default", full: true, quota: "8589934592", config: "ETCD_NAME=\"a\"\n"},
 		{name: "full, and something else changes", full: true, config: "ETCD_NAME=\"a\"\n", want: true},
@@ -312,11 +320,11 @@ func TestPreflightEtcdQuota(t *testing.T) {
 		p := compile(t, load(t, "lab"))
 		p.Inventory.Etcd.Args = map[string]string{"quota-backend-bytes": tt.quota}
 		observed := Observed{Hosts: map[string]Observation{}, Cluster: fact.NewSet(fact.Host{})}
-		observed.Cluster.Put(fact.EtcdMembersKey, fact.EtcdMembers{Full: tt.full})
+		observed.Cluster.Put(fact.EtcdMembersKey, fact.EtcdMembers{Full: tt.full, Members: []fact.EtcdMember{{Size: tt.size}}})
 		facts := fact.NewSet(fact.Host{})
 		facts.Put(fact.Key{Kind: fact.KindFile, Name: layout.EtcdConfig}, fact.File{Exists: true, HasContent: tt.config != "", Content: []byte(tt.config)})
 		observed.Hosts["shaolin"] = Observation{Facts: facts}
-		if got := preflight.CheckEtcdSpace(p.index(), observed); (len(got) > 0) != tt.want {
+		if got := preflight.CheckEtcdSpace(p.index(), observed, tt.snapshot); (len(got) > 0) != tt.want {
 			t.Errorf("%s: %+v", tt.name, got)
 		}
 	}

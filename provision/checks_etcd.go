@@ -1,9 +1,11 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -22,17 +24,45 @@ func (e clusterChecks) tryEtcd(ctx context.Context, c resource.Check) error {
 		if !mayStopMember(health, c.Host) {
 			return etcdHealthError(health)
 		}
-	case c.Host == "" && !health.Healthy():
-		if health.OnlyFull() {
-			// The only problem is the NOSPACE alarm. This apply has already raised the storage
-			// quota, so disarm the alarm. The next attempt of this check can then pass.
-			return errors.Join(etcdHealthError(health), e.disarmNoSpaceAlarm(ctx))
-		}
-		return etcdHealthError(health)
-	case c.Host != "" && !memberHealthy(health, c.Host):
-		return etcdHealthError(health)
+		return nil
 	}
-	return nil
+	disarm, err := judgeEtcd(health, c.Host, plan.EtcdQuota(e.Fleet.Inventory), e.etcdWasFull())
+	if disarm {
+		return errors.Join(err, e.disarmNoSpaceAlarm(ctx))
+	}
+	return err
+}
+
+// etcdWasFull reports whether etcd may have had a NOSPACE alarm before this apply.
+func (e clusterChecks) etcdWasFull() bool {
+	if e.delta == nil {
+		return true
+	}
+	found, err := e.delta.Observed.Cluster.EtcdMembers()
+	return err != nil || found.Full
+}
+
+// judgeEtcd returns the problem of the member on a host, or of the whole cluster if host is "". The
+// quota applies to members that don't report their own. disarm is true if a NOSPACE alarm is the
+// only problem and every database fits into its quota, so that the next check can pass.
+//
+// If wasFull is true, the apply raises the quota one member at a time. The alarm then can't be
+// disarmed before the last member, so it fails only the check of the whole cluster.
+func judgeEtcd(health cluster.Health, host string, quota int64, wasFull bool) (disarm bool, err error) {
+	for _, name := range slices.Sorted(maps.Keys(health.Databases)) {
+		db := health.Databases[name]
+		if limit := cmp.Or(db.Quota, quota); limit > 0 && db.Size >= limit && (host == "" || host == name) {
+			return false, fmt.Errorf("the database of %s has %d bytes and has reached its quota of %d bytes (NOSPACE)", name, db.Size, limit)
+		}
+	}
+	switch {
+	case host == "" && health.Healthy(), host != "" && memberHealthy(health, host) && (wasFull || !health.Full()):
+		return false, nil
+	case host == "":
+		return health.OnlyFull(), etcdHealthError(health)
+	}
+	disarm, _ = judgeEtcd(health, "", quota, wasFull) // true after the rollback of a quota that was too small
+	return disarm, etcdHealthError(health)
 }
 
 // disarmNoSpaceAlarm disarms etcd's NOSPACE alarm through the first member.

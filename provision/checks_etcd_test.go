@@ -66,3 +66,35 @@ func TestHealthyWithout(t *testing.T) {
 		}
 	}
 }
+
+func TestEtcdCheckFailsWithoutSpace(t *testing.T) {
+	const quota = 100
+	for _, c := range []struct {
+		name           string
+		host           string
+		emei           cluster.Database
+		alarm, wasFull bool
+		fails, disarms bool
+	}{
+		{name: "a member fits", host: "emei", emei: cluster.Database{Size: 50, Quota: 60}},
+		{name: "a member is over its quota before the first write", host: "emei", emei: cluster.Database{Size: 50, Quota: 40}, fails: true},
+		{name: "a member that reports no quota is over the inventory's", host: "emei", emei: cluster.Database{Size: 150}, fails: true},
+		{name: "a new alarm", host: "wudang", emei: cluster.Database{Size: 50, Quota: 40}, alarm: true, fails: true},
+		{name: "a new alarm, after the rollback", host: "emei", emei: cluster.Database{Size: 50, Quota: 60}, alarm: true, fails: true, disarms: true},
+		{name: "the quota is raised on the first member", host: "wudang", emei: cluster.Database{Size: 50, Quota: 40}, alarm: true, wasFull: true},
+		{name: "the quota is raised on all members", emei: cluster.Database{Size: 50, Quota: 60}, alarm: true, wasFull: true, fails: true, disarms: true},
+		{name: "the alarm would return", emei: cluster.Database{Size: 50, Quota: 40}, alarm: true, wasFull: true, fails: true},
+		{name: "no limit", emei: cluster.Database{Size: 150, Quota: -1}},
+	} {
+		health := cluster.Health{
+			Members: []cluster.MemberHealth{{Name: "wudang"}, {Name: "emei"}}, Leader: "wudang",
+			Databases: map[string]cluster.Database{"wudang": {Size: 50, Quota: quota}, "emei": c.emei},
+		}
+		if c.alarm {
+			health.Alarms = []string{"NOSPACE on emei"}
+		}
+		if disarms, err := judgeEtcd(health, c.host, quota, c.wasFull); (err != nil) != c.fails || disarms != c.disarms {
+			t.Errorf("%s: disarms %t, error %v", c.name, disarms, err)
+		}
+	}
+}

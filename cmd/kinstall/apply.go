@@ -121,10 +121,8 @@ func (a *app) apply(c *cli.Context) error {
 		}
 		return cmp.Or(err, blockedAddons(s.delta))
 	}
-	if !c.Bool("yes") && approved == nil {
-		if err := a.confirm(c, s.delta, "\nApply these changes? Only 'yes' is accepted: ", "yes"); err != nil {
-			return err
-		}
+	if err := a.authorize(c, s.delta, c.Bool("yes") || approved != nil, "\nApply these changes? Only 'yes' is accepted: ", "yes"); err != nil {
+		return err
 	}
 	report, err := a.executePlan(c, s)
 	if err = a.reportResult(c, file, approved, s.delta, report, err); err == nil {
@@ -312,6 +310,7 @@ func (a *app) ask(ctx context.Context, question, wanted string) error {
 func applyFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask for confirmation"},
+		allowRevertFlag(),
 		&cli.DurationFlag{Name: "confirm-timeout", Value: fleet.DefaultConfirmTimeout, Usage: "`DURATION` how long a host waits for a new connection before it rolls back a change marked (auto-rollback) (default 1m0s)"},
 		stepTimeoutFlag(),
 		&cli.BoolFlag{Name: "json", Usage: "print the plan and the progress as one JSON object per line (docs/reference/plan-json.md); requires -yes"},

@@ -39,7 +39,7 @@ again, on any workstation. No host is rebooted twice. See docs/guides/reboot.md.
 			&cli.BoolFlag{Name: "upgrade-packages", Usage: "upgrade each drained host with apt or dnf first, except the packages that kinstall manages"},
 			&cli.DurationFlag{Name: "reboot-timeout", Usage: "`DURATION` how long to wait for a host to come back (default 15m0s)", Action: notNegative("reboot-timeout")},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only show the plan"},
-		}, without(applyFlags(), "confirm-timeout"), connectionFlags(), secretFlags(), outputFlags(), inventoryFlags()),
+		}, without(applyFlags(), "confirm-timeout", "allow-revert"), connectionFlags(), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.reboot,
 	}
 }

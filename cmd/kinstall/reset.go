@@ -109,10 +109,8 @@ func (a *app) reset(c *cli.Context) error {
 		answer = s.delta.Plan.Inventory.Cluster.Name
 		question = "\nAll data of this cluster will be deleted. To continue, type the cluster's name: "
 	}
-	if !c.Bool("yes") && c.String("confirm") == "" {
-		if err := a.confirm(c, s.delta, question, answer); err != nil {
-			return err
-		}
+	if err := a.authorize(c, s.delta, c.Bool("yes") || c.String("confirm") != "", question, answer); err != nil {
+		return err
 	}
 	report, err := a.executePlan(c, s)
 	if err := a.reportResult(c, r.file, nil, s.delta, report, err); err != nil || c.Bool("json") {

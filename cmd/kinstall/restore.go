@@ -53,7 +53,7 @@ If etcd has lost its quorum, or most members have new addresses, use -from.`,
 			&cli.StringFlag{Name: "unpack", Usage: "`DIR` only extract the files of a backup into this new directory"},
 			&cli.StringFlag{Name: "out", Usage: "`FILE` only save the plan, for kinstall show and kinstall explain"},
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask for confirmation"},
-			stepTimeoutFlag(),
+			allowRevertFlag(), stepTimeoutFlag(),
 		}, archiveFlags(), without(hostFlags(), "limit", "forget", "reset"), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.restore,
 	}
@@ -146,10 +146,8 @@ func (a *app) restore(c *cli.Context) error {
 		a.printNotice(fmt.Sprintf("Saved as %s, nothing was changed. To view the plan: kinstall show %[1]s; to view a step's commands: kinstall explain %[1]s HOST/KIND:NAME", out))
 		return nil
 	}
-	if !c.Bool("yes") {
-		if err := a.confirm(c, s.delta, fmt.Sprintf("\nType the cluster's name, %s, to continue: ", inv.Cluster.Name), inv.Cluster.Name); err != nil {
-			return err
-		}
+	if err := a.authorize(c, s.delta, c.Bool("yes"), fmt.Sprintf("\nType the cluster's name, %s, to continue: ", inv.Cluster.Name), inv.Cluster.Name); err != nil {
+		return err
 	}
 	report, err := a.executePlan(c, s)
 	return a.reportResult(c, r.file, nil, s.delta, report, err)

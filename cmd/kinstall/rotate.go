@@ -152,10 +152,8 @@ func (a *app) rotateStage(c *cli.Context, r request, s *survey) (last bool, err 
 	if n := len(outdated.Workloads) + len(outdated.Pods); n > 0 && c.Bool("keep-pods") {
 		return false, usageError("restart them, then run this command again", "%s would lose access to the API, nothing was changed", english.Count(n, "workload"))
 	}
-	if !c.Bool("yes") {
-		if err := a.confirm(c, s.delta, "\nApply these changes? Only 'yes' is accepted: ", "yes"); err != nil {
-			return false, err
-		}
+	if err := a.authorize(c, s.delta, c.Bool("yes"), "\nApply these changes? Only 'yes' is accepted: ", "yes"); err != nil {
+		return false, err
 	}
 	if len(outdated.Workloads) > 0 {
 		if err := s.fleet.Restart(c.Context, outdated.Workloads, a.printNotice); err != nil {

@@ -293,6 +293,7 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 			return fail(err)
 		}
 	}
+	observed.Checkout = checkoutOf(ctx, inv, r.VarFiles)
 	s.delta = p.Diff(observed)
 	return s, nil
 }
@@ -338,6 +339,7 @@ func (s *survey) refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	observed.Checkout = s.delta.Observed.Checkout
 	s.delta = s.delta.Plan.Diff(observed)
 	return nil
 }

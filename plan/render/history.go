@@ -16,6 +16,9 @@ type History struct {
 	// Undoes lists the changes of earlier applies that this plan would undo. It is empty unless
 	// the inventory is outdated or a deliberate revert.
 	Undoes []Undo `json:"undoes"`
+	// Outdated is true if the inventory is not derived from the applies that it would undo. Apply
+	// then requires -allow-revert, or a confirmation on the terminal.
+	Outdated bool `json:"outdated,omitempty"`
 }
 
 // Apply is an earlier run of apply, rotate, restore or reset.
@@ -29,8 +32,8 @@ type Apply struct {
 // Undo is a setting that an earlier apply changed and this plan changes back.
 type Undo struct {
 	Setting string `json:"setting"`
-	// Applied is the cluster's current value, absent if unset. It is "(set)" for a block or a
-	// possible secret, and a digest for a long or free-form value.
+	// Applied is the cluster's current value, absent if unset. It is "(set)" for a block, a
+	// possible secret, and a long or free-form value.
 	Applied string `json:"applied,omitempty"`
 	// Planned is the value in this inventory, in the same form.
 	Planned string `json:"planned,omitempty"`
@@ -40,7 +43,8 @@ type Undo struct {
 
 const (
 	outdatedTitle = "The cluster was last applied from a different inventory"
-	outdatedHint  = "if this inventory is outdated, update it (for example with `git pull`) and plan again. To undo these changes on purpose, apply as usual"
+	outdatedHint  = "update this inventory (for example with `git pull`) and plan again. To undo these changes on purpose, apply with -allow-revert"
+	revertHint    = "this inventory is derived from the one that was applied, so kinstall treats the plan as a deliberate revert"
 	// shownUndoes is how many settings are listed without -verbose.
 	shownUndoes = 20
 )
@@ -53,10 +57,26 @@ func (doc *Document) addHistory(h plan.History) {
 		return
 	}
 	applyOf := func(a history.Apply) Apply { return Apply{a.By, a.Time, a.Inventory, a.Partial} }
-	doc.History = &History{LastApply: applyOf(*h.Last), Undoes: []Undo{}}
+	doc.History = &History{LastApply: applyOf(*h.Last), Undoes: []Undo{}, Outdated: h.Outdated()}
 	for _, u := range h.Undone {
-		doc.History.Undoes = append(doc.History.Undoes, Undo{u.Setting, u.Before, u.After, applyOf(u.Apply)})
+		doc.History.Undoes = append(doc.History.Undoes, Undo{u.Setting, withoutDigest(u.Before), withoutDigest(u.After), applyOf(u.Apply)})
 	}
+}
+
+// withoutDigest replaces a digest with the marker "(set)". A plan may be published, and a short
+// secret can be guessed from its digest.
+func withoutDigest(fingerprint string) string {
+	if strings.HasPrefix(fingerprint, inventory.DigestPrefix) {
+		return inventory.Present
+	}
+	return fingerprint
+}
+
+func (h *History) hint() string {
+	if h.Outdated {
+		return outdatedHint
+	}
+	return revertHint
 }
 
 func (doc *Document) undoes() bool { return doc.History != nil && len(doc.History.Undoes) > 0 }
@@ -111,7 +131,7 @@ func (t *text) history() {
 		return
 	}
 	t.undoList()
-	t.hint(outdatedHint)
+	t.hint(t.doc.History.hint())
 	t.line()
 }
 
@@ -133,6 +153,6 @@ func (doc *Document) historyRemarks(all bool) []pageRemark {
 	for _, line := range doc.History.undoLines(all) {
 		remarks = append(remarks, pageRemark{Where: "this plan undoes", Text: line})
 	}
-	remarks[len(remarks)-1].Hint = outdatedHint
+	remarks[len(remarks)-1].Hint = doc.History.hint()
 	return remarks
 }

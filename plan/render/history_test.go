@@ -15,6 +15,7 @@ func TestOutdatedInventory(t *testing.T) {
 	if printed := rendered(t, func(w io.Writer) error { return render.Text(w, doc, render.Options{}) }); strings.Contains(printed, "anna") {
 		t.Errorf("a plan that undoes nothing mentions the last apply:\n%s", printed)
 	}
+	doc.History.Outdated = true
 	doc.History.Undoes = []render.Undo{
 		{Setting: "encryption", Applied: "(set)", Apply: anna},
 		{Setting: `host "taishan"`, Planned: "(set)", Apply: anna},

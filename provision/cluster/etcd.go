@@ -47,12 +47,18 @@ type MemberHealth struct {
 	Problem string
 }
 
+// Database is the size of a member's database and its quota, in bytes. etcd reports the quota since
+// version 3.6. A negative quota means no limit.
+type Database struct{ Size, Quota int64 }
+
 // Health is the health of all etcd members. kinstall stops a member only if the whole cluster is
 // healthy, so that two members are never down at once.
 type Health struct {
 	Members []MemberHealth // in the order in which they were passed to EtcdHealth
 	Leader  string         // name of the leader; "" if the members don't agree on one
 	Alarms  []string       // "NOSPACE on wudang"; sorted
+	// Databases has an entry for each member that answered, by name.
+	Databases map[string]Database
 }
 
 // Healthy reports whether all members are healthy, agree on a leader and have no alarm.
@@ -69,6 +75,9 @@ func (h Health) Damaged() bool {
 func isNoSpaceAlarm(alarm string) bool {
 	return strings.HasPrefix(alarm, pb.AlarmType_NOSPACE.String())
 }
+
+// Full reports whether etcd rejects writes because of a NOSPACE alarm.
+func (h Health) Full() bool { return slices.ContainsFunc(h.Alarms, isNoSpaceAlarm) }
 
 // OnlyFull reports whether a NOSPACE alarm is the only problem.
 func (h Health) OnlyFull() bool {
@@ -282,7 +291,7 @@ func evaluateHealth(members []Member, views []memberResponse) Health {
 			leader = id
 		}
 	}
-	health := Health{}
+	health := Health{Databases: map[string]Database{}}
 	if len(followers) == 1 {
 		health.Leader = nameOf(names, leader)
 	}
@@ -294,6 +303,7 @@ func evaluateHealth(members []Member, views []memberResponse) Health {
 		health.Members = append(health.Members, MemberHealth{members[i].Name, memberProblem(v, members, leader, names, index, revision)})
 		if v.status != nil {
 			health.Alarms = append(health.Alarms, v.alarms(names)...)
+			health.Databases[members[i].Name] = Database{v.status.DbSize, v.status.DbSizeQuota}
 		}
 	}
 	slices.Sort(health.Alarms)

@@ -2,8 +2,9 @@
 // changes that an outdated inventory would undo.
 //
 // The log is stored on hosts, and nothing is written to the inventory's directory. An outdated
-// inventory is therefore recognized only by its content: one of its settings has a value that an
-// earlier apply replaced.
+// inventory is therefore recognized by its content: one of its settings has a value that an earlier
+// apply replaced. A deliberate revert has the same content, but it is derived from the inventory of
+// that apply.
 package history
 
 import (
@@ -15,6 +16,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/kinstall/kinstall/plan/fact"
 )
 
 const (
@@ -46,11 +49,32 @@ type Apply struct {
 	By        string    `json:"by"`
 	Time      time.Time `json:"time"`
 	Inventory string    `json:"inventory"` // the inventory's path on the machine that ran the apply
+	// Commit and Modified are those of the apply's fact.Checkout.
+	Commit   string `json:"commit,omitempty"`
+	Modified bool   `json:"modified,omitempty"`
 	// Partial is set if the apply failed, was interrupted or left hosts out.
 	Partial bool `json:"partial,omitempty"`
 	// Outdated is set if the apply's inventory undid earlier changes.
 	Outdated bool     `json:"outdated,omitempty"`
 	Changes  []Change `json:"changes,omitempty"`
+}
+
+// precedes reports whether the checkout is certainly derived from the inventory of the apply.
+func (a Apply) precedes(c fact.Checkout) bool {
+	editedInPlace := a.By == c.By && a.Inventory == c.Inventory && c.Edited.After(a.Time)
+	switch {
+	case a.Commit == "":
+		// With git, the path proves nothing: a CI runner checks out every commit to the same path.
+		return editedInPlace && c.Commit == ""
+	case a.Modified: // no commit has the inventory that was applied
+		return editedInPlace && (a.Commit == c.Commit || c.Ancestors[a.Commit])
+	}
+	return c.Ancestors[a.Commit] || a.Commit == c.Commit && c.Modified
+}
+
+// missingFrom reports whether git shows that the checkout lacks the commit of the apply.
+func (a Apply) missingFrom(c fact.Checkout) bool {
+	return a.Commit != "" && c.Commit != "" && a.Commit != c.Commit && !c.Ancestors[a.Commit]
 }
 
 // Change is a setting's fingerprint before and after an apply. An empty fingerprint means unset.
@@ -65,21 +89,25 @@ type Change struct {
 type Undo struct {
 	Change
 	Apply Apply
+	// Deliberate is true if the inventory is derived from one that had the change.
+	Deliberate bool
 }
 
 // Undone returns the recorded changes that an inventory with these settings would undo, sorted
 // by setting.
-func (l Log) Undone(settings map[string]string) []Undo {
-	changedBy := map[string]Apply{}
-	for _, apply := range l.Applies[l.firstMissed(settings):] {
-		for _, c := range apply.Changes {
-			changedBy[c.Setting] = apply
+func (l Log) Undone(settings map[string]string, from fact.Checkout) []Undo {
+	changedBy := map[string]int{}
+	for i := l.firstMissed(settings, from); i < len(l.Applies); i++ {
+		for _, c := range l.Applies[i].Changes {
+			changedBy[c.Setting] = i
 		}
 	}
 	var undone []Undo
 	for _, c := range compare(l.Settings, settings) {
-		if apply, ok := changedBy[c.Setting]; ok {
-			undone = append(undone, Undo{c, apply})
+		if i, ok := changedBy[c.Setting]; ok {
+			// A later apply had the change too, unless its inventory was outdated.
+			seenLater := slices.ContainsFunc(l.Applies[i+1:], func(a Apply) bool { return !a.Outdated && a.precedes(from) })
+			undone = append(undone, Undo{c, l.Applies[i], l.Applies[i].precedes(from) || seenLater})
 		}
 	}
 	return undone
@@ -89,10 +117,10 @@ func (l Log) Undone(settings map[string]string) []Undo {
 // if there is none. An inventory has missed an apply if it still has a value that the apply
 // replaced.
 //
-// There is one exception. If the inventory has a value that a later apply introduced, it must be
-// derived from that later apply's inventory. Its author has then seen all earlier applies, so
-// reverting their changes is deliberate.
-func (l Log) firstMissed(settings map[string]string) int {
+// There is one exception. If the inventory has a value that a later apply introduced, it counts as
+// derived from that later apply's inventory, unless git shows otherwise. Its author has then seen
+// all earlier applies, so reverting their changes is deliberate.
+func (l Log) firstMissed(settings map[string]string, from fact.Checkout) int {
 	missed := len(l.Applies)
 	seen := map[[2]string]bool{}
 	for i, apply := range l.Applies {
@@ -106,11 +134,22 @@ func (l Log) firstMissed(settings map[string]string) int {
 		switch {
 		case setsBack:
 			missed = min(missed, i)
-		case descends && !apply.Outdated:
+		case descends && !apply.Outdated && !apply.missingFrom(from):
 			missed = len(l.Applies)
 		}
 	}
 	return missed
+}
+
+// GainsCommit reports whether the checkout is committed, and is not known to descend from the
+// inventory of the last apply. That happens after an apply from uncommitted files or a squashed
+// branch. Recording the checkout's commit lets a later `git revert` count as deliberate.
+func (l Log) GainsCommit(c fact.Checkout) bool {
+	if len(l.Applies) == 0 || c.Commit == "" || c.Modified {
+		return false
+	}
+	last := l.Applies[len(l.Applies)-1]
+	return last.Commit == "" || last.Modified || last.missingFrom(c)
 }
 
 // compare returns the settings that differ, sorted by name. An added or removed inventory block
@@ -146,7 +185,7 @@ func Inside(setting string, matches func(block string) bool) bool {
 // Append returns a copy of the log with one more apply and with that apply's settings. If the
 // pending function returns true for a setting, its new value has not taken effect yet. Such a
 // setting, and the settings nested in it, keep their previous values in the log.
-func (l Log) Append(apply Apply, settings map[string]string, pending func(setting string) bool) Log {
+func (l Log) Append(apply Apply, settings map[string]string, from fact.Checkout, pending func(setting string) bool) Log {
 	next := Log{Version: version, Cluster: l.Cluster, Serial: l.Serial + 1, Settings: map[string]string{}}
 	if l.Settings == nil {
 		l.Settings = settings
@@ -161,9 +200,11 @@ func (l Log) Append(apply Apply, settings map[string]string, pending func(settin
 			next.Settings[setting] = value
 		}
 	}
-	apply.Outdated, apply.Changes = len(l.Undone(settings)) > 0, compare(l.Settings, next.Settings)
-	// An apply that changed no setting is kept only while it is the most recent.
-	next.Applies = slices.DeleteFunc(slices.Clone(l.Applies), func(a Apply) bool { return len(a.Changes) == 0 })
+	apply.Commit, apply.Modified = from.Commit, from.Modified
+	apply.Outdated, apply.Changes = len(l.Undone(settings, from)) > 0, compare(l.Settings, next.Settings)
+	// An apply that changed no setting is kept only while it is the most recent, or the most recent
+	// complete one. An interrupted revert needs the commit of the complete one to resume.
+	next.Applies = slices.DeleteFunc(slices.Clone(l.Applies), func(a Apply) bool { return len(a.Changes) == 0 && (a.Partial || !apply.Partial) })
 	next.Applies = append(next.Applies[max(0, len(next.Applies)+1-maxApplies):], apply)
 	return next
 }

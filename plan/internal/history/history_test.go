@@ -5,10 +5,14 @@ import (
 	"compress/gzip"
 	"crypto/sha256"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/kinstall/kinstall/plan/fact"
 )
 
 // The function `settings` parses a text such as "a=1 b=2" into a map.
@@ -51,12 +55,12 @@ func TestUndoneChanges(t *testing.T) {
 		var log Log
 		for i, text := range test.applied {
 			var err error
-			if log, err = Parse(log.Append(Apply{By: fmt.Sprint(i)}, settings(text), nothingPending).Format()); err != nil {
+			if log, err = Parse(log.Append(Apply{By: fmt.Sprint(i)}, settings(text), fact.Checkout{}, nothingPending).Format()); err != nil {
 				t.Fatal(err)
 			}
 		}
 		var got []string
-		for _, u := range log.Undone(settings(test.inventory)) {
+		for _, u := range log.Undone(settings(test.inventory), fact.Checkout{}) {
 			got = append(got, u.Setting+" by "+u.Apply.By)
 		}
 		if diff := cmp.Diff(test.want, got); diff != "" {
@@ -72,7 +76,7 @@ func TestLogIsBounded(t *testing.T) {
 		for j := range 100 {
 			all[fmt.Sprint(j)] = fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, i, j)))
 		}
-		log = log.Append(Apply{By: fmt.Sprint(i)}, all, nothingPending)
+		log = log.Append(Apply{By: fmt.Sprint(i)}, all, fact.Checkout{}, nothingPending)
 	}
 	file := log.Format()
 	stored, err := Parse(file)
@@ -92,6 +96,61 @@ func TestParseRejectsLogsThatCannotRoundTrip(t *testing.T) {
 		_ = w.Close()
 		if _, err := Parse(file.Bytes()); err == nil {
 			t.Errorf("%s is accepted", text)
+		}
+	}
+}
+
+func TestDeliberateReverts(t *testing.T) {
+	applied := time.Date(2026, 3, 14, 9, 0, 0, 0, time.UTC)
+	// at describes a fresh checkout in the same path. Its argument lists the commits, HEAD first. A
+	// trailing + marks uncommitted changes.
+	at := func(commits string) fact.Checkout {
+		c := fact.Checkout{By: "ci@runner", Inventory: "/site/i.hcl", Edited: applied.Add(time.Hour), Ancestors: map[string]bool{}}
+		commits, c.Modified = strings.CutSuffix(commits, "+")
+		for i, commit := range strings.Fields(commits) {
+			if c.Ancestors[commit] = i > 0; i == 0 {
+				c.Commit = commit
+			}
+		}
+		return c
+	}
+	elsewhere := func(c fact.Checkout) fact.Checkout { c.Inventory = "/old/i.hcl"; return c }
+	restored := at("")
+	restored.Edited = applied.Add(-time.Hour)
+	type run struct {
+		settings string
+		from     fact.Checkout
+		partial  bool
+	}
+	first := run{settings: "v=1", from: at("a")}
+	for name, test := range map[string]struct {
+		applied    []run
+		now        run
+		deliberate bool
+	}{
+		"git revert":                         {[]run{first, {"v=2", at("b a"), false}}, run{"v=1", elsewhere(at("c b a")), false}, true},
+		"an old commit in the same path":     {[]run{first, {"v=2", at("b a"), false}}, first, false},
+		"another branch":                     {[]run{first, {"v=2", at("b a"), false}}, run{"v=1", at("c a"), false}, false},
+		"an edit of the applied commit":      {[]run{first, {"v=2", at("b a"), false}}, run{"v=1", elsewhere(at("b a+")), false}, true},
+		"a forgotten variable":               {[]run{first, {"v=2", at("a"), false}}, first, false},
+		"a colleague did not commit":         {[]run{first, {"v=2", elsewhere(at("a+")), false}}, run{"v=1", at("c a"), false}, false},
+		"the colleague committed later":      {[]run{first, {"v=2", elsewhere(at("a+")), false}, {"v=2", at("b a"), false}}, run{"v=1", at("c b a"), false}, true},
+		"an interrupted revert is resumed":   {[]run{first, {"v=2", elsewhere(at("a+")), false}, {"v=2", at("b a"), false}, {"v=1", at("c b a"), true}}, run{"v=1", at("c b a"), false}, true},
+		"an outdated apply was interrupted":  {[]run{first, {"v=2", at("b a"), false}, {"v=1", at("c a"), true}}, run{"v=1", at("d c a"), false}, false},
+		"the same edit as in a later apply":  {[]run{first, {"v=1 h=x", at("b a"), false}, {"v=2 h=x", at("c b a"), false}}, run{"v=2", at("d a"), false}, false},
+		"an apply of an earlier version":     {[]run{first, {"v=2", at(""), false}}, first, false},
+		"without git, edited in place":       {[]run{{"v=1", at(""), false}, {"v=2", at(""), false}}, run{"v=1", at(""), false}, true},
+		"without git, a copy":                {[]run{{"v=1", at(""), false}, {"v=2", at(""), false}}, run{"v=1", elsewhere(at("")), false}, false},
+		"without git, old files in the path": {[]run{{"v=1", at(""), false}, {"v=2", at(""), false}}, run{"v=1", restored, false}, false},
+	} {
+		var log Log
+		for _, r := range test.applied {
+			apply := Apply{By: r.from.By, Inventory: r.from.Inventory, Time: applied, Partial: r.partial}
+			log = log.Append(apply, settings(r.settings), r.from, func(string) bool { return r.partial })
+		}
+		undone := log.Undone(settings(test.now.settings), test.now.from)
+		if len(undone) == 0 || slices.ContainsFunc(undone, func(u Undo) bool { return u.Deliberate != test.deliberate }) {
+			t.Errorf("%s: %+v", name, undone)
 		}
 	}
 }

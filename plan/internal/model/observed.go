@@ -37,6 +37,8 @@ type Observed struct {
 	// If both fields are empty, no API server exists yet.
 	Cluster    fact.Set
 	ClusterErr error
+	// Checkout describes the inventory's directory. If it is empty, no revert counts as deliberate.
+	Checkout fact.Checkout
 }
 
 // Facts returns the facts that kinstall collected from a host. They are empty if it collected none.

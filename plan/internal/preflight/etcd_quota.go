@@ -1,6 +1,8 @@
 package preflight
 
 import (
+	"fmt"
+	"math"
 	"strconv"
 	"strings"
 
@@ -13,11 +15,25 @@ import (
 // defaultQuota is etcd's default limit on the database size, in bytes.
 const defaultQuota = 2 << 30
 
-// CheckEtcdSpace reports a problem if etcd rejects writes because its database has reached the
-// quota. It reports nothing if the plan raises the quota, because that change fixes the problem.
-func CheckEtcdSpace(p *model.Index, observed model.Observed) []model.Problem {
-	found, err := observed.Cluster.EtcdMembers()
-	if err != nil || !found.Full || raisesQuota(p, observed) {
+// quotaMargin is the space that must be free below a new quota, in bytes. It is the size of etcd's
+// largest request by default. etcd raises the alarm NOSPACE if a write does not fit.
+const quotaMargin = 1536 << 10
+
+// CheckEtcdSpace reports a problem if etcd would reject writes after the apply, because its
+// database does not fit into the quota. snapshotSize is the size of the database that a restore
+// installs, or 0.
+func CheckEtcdSpace(p *model.Index, observed model.Observed, snapshotSize int64) []model.Problem {
+	found, _ := observed.Cluster.EtcdMembers() // empty if etcd does not answer
+	size, wanted := snapshotSize, quotaIn(p.Inventory.Etcd.Args["quota-backend-bytes"])
+	for _, m := range found.Members {
+		size = max(size, m.Size)
+	}
+	raised, lowered := quotaChange(p, observed, wanted)
+	if size > 0 && wanted > 0 && size+quotaMargin > wanted && (raised || lowered || snapshotSize > 0) {
+		return []model.Problem{{Host: model.Cluster, Summary: fmt.Sprintf("etcd's quota of %d bytes is too small for its database of %d bytes, and would make the cluster read-only", wanted, size),
+			Hint: fmt.Sprintf("set \"quota-backend-bytes\" in etcd { args } to %d or more", 2*size+quotaMargin)}}
+	}
+	if !found.Full || raised {
 		return nil
 	}
 	ctl := component.Etcdctl(p.Inventory)
@@ -29,20 +45,22 @@ func CheckEtcdSpace(p *model.Index, observed model.Observed) []model.Problem {
 			}, "\n")}}
 }
 
-// raisesQuota reports whether the plan raises the quota of any etcd member.
-func raisesQuota(p *model.Index, observed model.Observed) bool {
-	wanted := quotaIn(p.Inventory.Etcd.Args["quota-backend-bytes"])
-	for _, h := range p.Inventory.With(inventory.RoleEtcd) {
-		facts, ok := observed.Learnt(h.Name)
-		if !ok {
-			continue
+// quotaChange reports whether the wanted quota is above or below the quota of any etcd member.
+func quotaChange(p *model.Index, observed model.Observed, wanted int64) (raised, lowered bool) {
+	limit := func(quota int64) int64 {
+		if quota < 0 { // a negative value disables the quota
+			return math.MaxInt64
 		}
-		file, err := facts.File(layout.EtcdConfig)
-		if err == nil && file.HasContent && quotaIn(model.FlagIn(facts, layout.EtcdConfig, "ETCD_QUOTA_BACKEND_BYTES")) < wanted {
-			return true
+		return quota
+	}
+	for _, h := range p.Inventory.With(inventory.RoleEtcd) {
+		facts, _ := observed.Learnt(h.Name)
+		if file, err := facts.File(layout.EtcdConfig); err == nil && file.HasContent {
+			current := limit(quotaIn(model.FlagIn(facts, layout.EtcdConfig, "ETCD_QUOTA_BACKEND_BYTES")))
+			raised, lowered = raised || current < limit(wanted), lowered || current > limit(wanted)
 		}
 	}
-	return false
+	return raised, lowered
 }
 
 // EtcdQuota returns the inventory's limit on etcd's database size, in bytes.
