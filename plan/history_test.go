@@ -165,8 +165,11 @@ func TestFingerprintsOfAddons(t *testing.T) {
 		}
 		return p.fingerprints
 	}
-	if diff := cmp.Diff(of("small", "first"), of("small", "second")); diff != "" {
-		t.Errorf("a Secret leaves a trace:\n%s", diff)
+	first, second := of("small", "first"), of("small", "second")
+	for setting, value := range first {
+		if differs := value != second[setting]; differs != (setting == `addon "db".secrets`) || differs && len(value) > len("sha256:0000") {
+			t.Errorf("%s is %s with one password and %s with another", setting, value, second[setting])
+		}
 	}
 	if cmp.Equal(of("small", "first"), of("large", "first")) {
 		t.Error("a changed manifest leaves no trace")

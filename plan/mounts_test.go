@@ -98,7 +98,7 @@ func TestComponentFileIsCopiedAndMounted(t *testing.T) {
 		}
 		want := inventory.DigestFingerprint([]byte(tt.content))
 		if tt.marked {
-			want = inventory.Present
+			want = inventory.SecretFingerprint([]byte(tt.content))
 		}
 		if got := p.fingerprints[`controller_manager.file "/etc/cloud.conf".source`]; got != want {
 			t.Errorf("%+v: the history records %q, want %q", tt, got, want)

@@ -297,12 +297,12 @@ func TestPreflightClockSkew(t *testing.T) {
 // A plan is refused if etcd's database would not fit into the quota after the apply.
 func TestPreflightEtcdQuota(t *testing.T) {
 	for _, tt := range []struct {
-		name   string
-		full   bool
+		name           string
+		full           bool
 		size, snapshot int64
-		quota  string // the value of quota-backend-bytes in the inventory
-		config string // the observed content of etcd's configuration file; "" if it matches the plan
-		want   bool
+		quota          string // the value of quota-backend-bytes in the inventory
+		config         string // the observed content of etcd's configuration file; "" if it matches the plan
+		want           bool
 	}{
 		{name: "healthy"},
 		{name: "full", full: true, want: true},

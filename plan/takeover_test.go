@@ -363,16 +363,19 @@ func TestNoRebootDuringTakeover(t *testing.T) {
 	wantOneProblem(t, p.Diff(w.observeImported(p)), "not possible before the takeover")
 }
 
-// kubeadm copies the proxy variables of its own environment into the manifests.
+// kubeadm copies extraEnvs, and the proxy variables of its own environment, into the manifests.
 func TestTakeoverHidesCredentialsInManifests(t *testing.T) {
 	w, p := begunTakeover(t)
-	manifest := layout.ManifestPath(layout.SchedulerPod)
-	w.write("master-0", manifest, []byte("env:\n- name: HTTPS_PROXY\n  value: http://user:hunter2@proxy.example.com\n"), resource.Ownership{Mode: 0o600, Owner: "root", Group: "root"})
+	own := resource.Ownership{Mode: 0o600, Owner: "root", Group: "root"}
+	w.write("master-0", layout.ManifestPath(layout.SchedulerPod), []byte("env:\n- name: HTTPS_PROXY\n  value: http://user:hunter2@proxy.example.com\n- name: OS_LOGIN\n  value: hunter2\n"), own)
+	w.write("master-0", layout.KubeletConfig, []byte("authorization:\n  mode: AlwaysAllow\n"), own)
 	items := p.Diff(w.observeImported(p)).byStep()
-	if change := items[NewStepID("master-0", layout.PodID(layout.SchedulerPod))].Change; change.Text != nil || !change.Sensitive {
-		t.Errorf("the plan shows %+v", change.Text)
-	}
-	if items[NewStepID("master-0", layout.PodID(layout.ControllerPod))].Change.Text == nil {
-		t.Error("the plan hides a manifest without credentials")
+	for id, want := range map[resource.ID]string{
+		layout.PodID(layout.SchedulerPod):                       "env:\n- name: HTTPS_PROXY\n  value: (sensitive)\n- name: OS_LOGIN\n  value: (sensitive)\n",
+		resource.NewID(resource.KindFile, layout.KubeletConfig): "authorization:\n  mode: AlwaysAllow\n",
+	} {
+		if text := items[NewStepID("master-0", id)].Change.Text; text == nil || text.Before != want {
+			t.Errorf("%s: the plan shows %+v", id, text)
+		}
 	}
 }

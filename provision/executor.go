@@ -47,6 +47,7 @@ type Executor struct {
 	// reachableTimeout.
 	reachableLimit time.Duration
 
+	redact   func(string) string // hides the delta's secrets in a message
 	notify   sync.Mutex
 	progress map[string]*hostProgress
 
@@ -108,7 +109,7 @@ func (e *Executor) Apply(ctx context.Context, delta *plan.Delta) (*Report, error
 	e.progress, e.originals = nil, delta.Originals()
 	e.hosts.Clear()
 	e.releases.Clear()
-	e.claimsWritten = false
+	e.claimsWritten, e.redact = false, delta.Redactor()
 	if err := e.checkLocal(ctx); err != nil && ctx.Err() == nil {
 		return nil, err
 	}

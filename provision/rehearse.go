@@ -11,12 +11,14 @@ import (
 	"unicode/utf8"
 
 	"github.com/kinstall/kinstall/internal/keyset"
+	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/shell"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -75,6 +77,9 @@ func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
 
 	hidden := func(f resource.Field) bool { return f.Sensitive }
 	private := item.Change.Sensitive || slices.ContainsFunc(item.Change.Fields, hidden) || cas.asked || unknown
+	if text := item.Change.Text; text != nil && text.Redacted() != *text {
+		private = true
+	}
 	for _, command := range seen.Commands {
 		result.Scripts = append(result.Scripts, shownScript(item, command, private))
 	}
@@ -97,6 +102,13 @@ const maxShownInput = 4096
 
 func shownScript(item plan.Item, command ssh.Command, private bool) render.Script {
 	s := render.Script{Text: strings.TrimPrefix(command.Script, fleet.ScriptHeader)}
+	if c, ok := item.Step.Resource.(resource.Command); ok { // the only scripts that contain the user's text
+		for _, script := range []string{c.Script, c.Unless} {
+			if hidden := redact.Set(nil).File(script); hidden != script {
+				s.Text = strings.ReplaceAll(s.Text, shell.Quote(script), shell.Quote(hidden))
+			}
+		}
+	}
 	if private {
 		s.Text = digests.ReplaceAllString(s.Text, "SHA-256")
 		return s
@@ -104,7 +116,7 @@ func shownScript(item plan.Item, command ssh.Command, private bool) render.Scrip
 	if text := item.Change.Text; len(command.Stdin) == 0 || text != nil && text.After == string(command.Stdin) || !utf8.Valid(command.Stdin) {
 		return s
 	}
-	if s.Input = string(command.Stdin); len(s.Input) > maxShownInput {
+	if s.Input = redact.Set(nil).File(string(command.Stdin)); len(s.Input) > maxShownInput {
 		s.Input = s.Input[:strings.LastIndexByte(s.Input[:maxShownInput], '\n')+1] + "…\n"
 	}
 	return s

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kinstall/kinstall/internal/english"
+	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan"
 )
 
@@ -106,6 +107,9 @@ func (e *Executor) emit(event Event) {
 		event.Done, event.Total = p.done, p.total
 	}
 	if e.Notify != nil {
+		if e.redact != nil {
+			event.Text, event.Err = e.redact(event.Text), redact.Error(event.Err, e.redact)
+		}
 		e.Notify(event)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/plan/render"
 )
@@ -115,6 +116,7 @@ func (a *app) printNotice(text string) {
 }
 
 func (a *app) printNoticeLocked(text string) {
+	text = redact.Set(nil).Text(text)
 	if a.notice != nil {
 		a.notice(text)
 		return
@@ -164,7 +166,7 @@ func (a *app) execute(ctx context.Context, args []string) int {
 
 // printError prints an error and its hint. It escapes both, because they may contain text from hosts.
 func (a *app) printError(err error) {
-	for i, line := range strings.Split(strings.TrimSpace(err.Error()), "\n") {
+	for i, line := range strings.Split(strings.TrimSpace(redact.Set(nil).Text(err.Error())), "\n") {
 		lead := "Error: "
 		if i > 0 {
 			lead = "       "

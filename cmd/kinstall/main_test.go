@@ -77,9 +77,10 @@ type testHarness struct {
 	options  fleet.Options
 	restored provision.Snapshots // the snapshots that a restore passed to the fleet
 	inv      *inventory.Inventory
-	login    login          // the identity of the last requested kubeconfig
-	changes  bool           // if true, a file is missing on emei
-	stage    resource.Stage // the stage of a CA rotation
+	login    login            // the identity of the last requested kubeconfig
+	changes  bool             // if true, a file is missing on emei
+	stage    resource.Stage   // the stage of a CA rotation
+	edit     func(*plan.Plan) // if set, changes the plan and the fake fleet's observations
 	load     func(string, inventory.Options) (*inventory.Inventory, *inventory.Lock, hcl.Diagnostics)
 }
 
@@ -129,6 +130,9 @@ func (th *testHarness) run(args ...string) int {
 	b.prepare = func(_ context.Context, inv *inventory.Inventory, _ *inventory.Lock, _ passphrase, rotate string) (*prepared, hcl.Diagnostics, error) {
 		th.inv = inv
 		p := th.plan(inv)
+		if th.edit != nil {
+			th.edit(p)
+		}
 		if rotate != "" {
 			p.Steps = append(p.Steps, plan.Step{Host: plan.Operator, Resource: resource.Authority{Name: rotate, Exists: true, Stage: th.stage}})
 		}

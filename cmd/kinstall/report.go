@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync"
 
 	"github.com/urfave/cli/v2"
 
@@ -39,7 +40,7 @@ func (a *app) printReport(c *cli.Context, file string, approved *approvedPlan, d
 	if a.outTerminal {
 		fmt.Fprintln(a.out) // blank line after the live progress
 	}
-	printFailures(a.err, painter(a.color(a.errTerminal, c.Bool("no-color"))), c.Command.Name, a.resumeCommand, report)
+	printFailures(a.err, painter(a.color(a.errTerminal, c.Bool("no-color"))), delta.Redactor(), c.Command.Name, a.resumeCommand, report)
 	if approved != nil {
 		fmt.Fprintf(a.err, "If you edit the inventory, the saved plan becomes stale. Create a new one with:\n%s\n", approved.planCommandLine())
 	}
@@ -128,11 +129,11 @@ func summarizeSteps(report *provision.Report) string {
 
 // printFailures prints each failed step with its cause and the steps that it blocked, and then how
 // to continue.
-func printFailures(w io.Writer, paint func(style, text string) string, command, resumeCommand string, report *provision.Report) {
+func printFailures(w io.Writer, paint func(style, text string) string, hide func(string) string, command, resumeCommand string, report *provision.Report) {
 	blocked, stopped := blockedSteps(report)
 	for _, r := range report.Results {
 		if r.Kind == provision.Failed {
-			printFailure(w, paint, r, rolledBackWith(report, r), blocked[r.Item.Step.ID()])
+			printFailure(w, paint, hide, r, rolledBackWith(report, r), blocked[r.Item.Step.ID()])
 		}
 	}
 	title := reportTitle(command)
@@ -186,7 +187,7 @@ func rolledBackWith(report *provision.Report, failed provision.Result) []plan.It
 	return items
 }
 
-func printFailure(w io.Writer, paint func(style, text string) string, r provision.Result, rolledBack, blocked []plan.Item) {
+func printFailure(w io.Writer, paint func(style, text string) string, hide func(string) string, r provision.Result, rolledBack, blocked []plan.Item) {
 	id := r.Item.Step.Resource.ID()
 	how, err := "failed", r.Err
 	var back *provision.RolledBackError
@@ -195,7 +196,7 @@ func printFailure(w io.Writer, paint func(style, text string) string, r provisio
 	}
 	fmt.Fprintln(w, paint("31", "! "+render.Clean(fmt.Sprintf("%s: %s %s %s %s", location(r.Item.Step.Host), r.Item.Change.Action, id.Kind(), id.Name(), how))))
 	field := func(name, value string) {
-		for i, line := range strings.Split(strings.TrimRight(value, "\n"), "\n") {
+		for i, line := range strings.Split(strings.TrimRight(hide(value), "\n"), "\n") {
 			if i > 0 {
 				name = ""
 			}
@@ -211,7 +212,7 @@ func printFailure(w io.Writer, paint func(style, text string) string, r provisio
 		}
 		field("command", exit.Command)
 		field("exit code", fmt.Sprint(exit.ExitCode))
-		field("stderr", lastLines(string(exit.Stderr), maxStderrLines))
+		field("stderr", lastLines(hide(string(exit.Stderr)), maxStderrLines))
 	case errors.As(err, &process):
 		cause := process.Process.Name() + " " + process.Trouble
 		if process.Process.Host != r.Item.Step.Host { // the process runs on another host than the step, so print the full error
@@ -363,6 +364,7 @@ func newReportEvent(delta *plan.Delta, report *provision.Report) reportEvent {
 		LeftForLater: append([]string{}, delta.Skipped()...),
 	}
 	blocked, _ := blockedSteps(report)
+	redactor := sync.OnceValue(delta.Redactor)
 	for _, r := range report.Results {
 		if r.Kind != provision.Failed {
 			continue
@@ -384,6 +386,9 @@ func newReportEvent(delta *plan.Delta, report *provision.Report) reportEvent {
 		}
 		for _, item := range blocked[id] {
 			failure.Skipped = append(failure.Skipped, item.Step.ID())
+		}
+		for _, text := range []*string{&failure.Error, &failure.Hint, &failure.Stderr, &failure.Log} {
+			*text = redactor()(*text)
 		}
 		event.Failures = append(event.Failures, failure)
 	}

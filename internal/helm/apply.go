@@ -143,7 +143,7 @@ func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerp
 		// from those in the plan. Hide the new values too.
 		for _, o := range slices.Concat(objects, hookObjects(hooks)) {
 			secrets.AddSecret(o.Object)
-			p.Credentials.AddSecretCredentials(o.Object)
+			p.Credentials.AddCredentials(o.Object)
 		}
 		if name := firstDifference(p.Objects, objects); name != "" {
 			return fmt.Errorf("the chart's %s %w", name, ErrStale)

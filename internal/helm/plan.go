@@ -124,7 +124,7 @@ func (p *Plan) read(history []*release.Release) error {
 
 func (p *Plan) addCredentials(objects []Object) {
 	for _, o := range objects {
-		p.Credentials.AddSecretCredentials(o.Object)
+		p.Credentials.AddCredentials(o.Object)
 	}
 }
 

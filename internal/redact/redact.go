@@ -1,5 +1,10 @@
-// Package redact removes secrets from Kubernetes objects and error messages before they are shown.
-// It does no I/O.
+// Package redact decides what is secret, and hides it in files, Kubernetes objects and messages
+// before they are shown. No other package may have its own rule for recognizing a credential. The
+// package does no I/O.
+//
+// A value is hidden because of its place (a Secret, an environment variable), its name (a password,
+// a token), its shape (a private key, the password in a URL), or because it is in a Set of known
+// secrets. docs/concepts/security.md states the guarantee for users.
 package redact
 
 import (
@@ -7,7 +12,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"maps"
-	"regexp"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,163 +29,65 @@ const (
 	after  = "(sensitive, after)"
 )
 
-func isSecret(object map[string]any) bool {
-	return object["kind"] == "Secret" && object["apiVersion"] == "v1"
-}
-
-// Secret returns a copy of a Kubernetes Secret with its values hidden. It returns any
-// other object unchanged.
-func Secret(object map[string]any) map[string]any { return hide(object, nil, "") }
-
-// SecretChange hides the values in the old and the new version of a Secret. A changed value is
-// shown as "(sensitive, before)" and "(sensitive, after)", so that a diff still shows which keys
-// change. Other objects are returned unchanged.
-func SecretChange(old, changed map[string]any) (shownOld, shownChanged map[string]any) {
-	return hide(old, changed, before), hide(changed, old, after)
-}
-
-// hide redacts a Secret's values. It also redacts the annotations, because kubectl and other tools
-// store a copy of the whole object there.
-func hide(secret, other map[string]any, differs string) map[string]any {
-	if !isSecret(secret) {
-		return secret
-	}
-	hideField := func(parent, otherParent map[string]any, field string) {
-		if parent[field] == nil {
-			return
-		}
-		values, ok := parent[field].(map[string]any)
-		if !ok {
-			parent[field] = Sensitive
-			return
-		}
-		otherValues, _ := otherParent[field].(map[string]any)
-		hidden := map[string]any{}
-		for key, value := range values {
-			otherValue, both := otherValues[key]
-			switch {
-			case value == Generated, strings.HasPrefix(key, "helm.sh/"), strings.HasPrefix(key, "meta.helm.sh/"):
-				hidden[key] = value
-			case both && fmt.Sprint(otherValue) != fmt.Sprint(value):
-				hidden[key] = differs
-			default:
-				hidden[key] = Sensitive
-			}
-		}
-		parent[field] = hidden
-	}
-	shown := maps.Clone(secret)
-	hideField(shown, other, "data")
-	hideField(shown, other, "stringData")
-	if metadata, ok := shown["metadata"].(map[string]any); ok {
-		otherMetadata, _ := other["metadata"].(map[string]any)
-		metadata = maps.Clone(metadata)
-		hideField(metadata, otherMetadata, "annotations")
-		shown["metadata"] = metadata
-	}
-	return shown
-}
-
-// A Set holds strings that must not be shown.
+// A Set holds known secrets, which its methods hide wherever they appear. The methods also hide the
+// secrets that they recognize, so a nil Set is useful too.
 type Set map[string]bool
 
 const (
-	// The constant "shortest" is the minimum length of a string to hide. Hiding a shorter string
-	// would damage unrelated text.
+	// shortest is the minimum length of a known secret. Hiding a shorter string would damage
+	// unrelated text.
 	shortest = 4
-	// shortestPart is the minimum length for hiding a string inside a longer field, as in
-	// "postgres://user:PASSWORD@db".
+	// shortestPart is the minimum length for hiding a known secret inside a longer value.
 	shortestPart = 8
 )
 
-var credentialName = regexp.MustCompile(`(?i)(password|passwd|passphrase|token|secret|credentials?|cookie|(api|access|secret|private|encryption|license)[_-]?key)$`)
-
-func (s Set) add(value any) {
-	switch value := value.(type) {
-	case string:
-		if value = strings.TrimSpace(value); len(value) >= shortest && value != Generated {
-			s[value] = true
-			s[base64.StdEncoding.EncodeToString([]byte(value))] = true
-		}
-	case int64:
-		s.add(strconv.FormatInt(value, 10))
-	case float64:
-		s.add(strconv.FormatFloat(value, 'f', -1, 64))
-		s.add(fmt.Sprint(value))
-	}
+// A hider finds the secrets in a value, and replaces each with the result of hide.
+type hider struct {
+	known []string // the longest first, so that no part of a long secret is left when a short one is inside it
+	hide  func(name, value string, v verdict) string
 }
 
-// AddCredentials adds the chart values whose names suggest a credential.
-func (s Set) AddCredentials(values any) {
-	switch values := values.(type) {
-	case []any:
-		for _, value := range values {
-			s.AddCredentials(value)
+func (s Set) hider(hide func(name, value string, v verdict) string) hider {
+	return hider{slices.SortedFunc(maps.Keys(s), func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(a, b)) }), hide}
+}
+
+func sensitive(string, string, verdict) string { return Sensitive }
+
+// knownIn hides the known secrets that have at least the given length, also in the form that %q
+// prints. It hides a shorter secret only if it is the whole text.
+func (h hider) knownIn(text string, length int) string {
+	for _, known := range h.known {
+		if len(known) < length && text != known {
+			continue
 		}
-	case map[string]any:
-		for key, value := range values {
-			if name, ok := values["name"].(string); ok && key == "value" { // for an environment variable {name: …, value: …}, test the variable's name
-				key = name
+		quoted := strconv.Quote(known)
+		for _, form := range []string{quoted[1 : len(quoted)-1], known} {
+			if strings.Contains(text, form) {
+				text = strings.ReplaceAll(text, form, h.hide("", known, secret))
 			}
-			if credentialName.MatchString(key) && !strings.Contains(strings.ToLower(key), "existing") {
-				s.add(value)
-			}
-			s.AddCredentials(value)
 		}
-	}
-}
-
-// secretValues returns the decoded values of a Secret, and nothing for any other object.
-func secretValues(object map[string]any) map[string]any {
-	values := map[string]any{}
-	if !isSecret(object) {
-		return values
-	}
-	encoded, _ := object["data"].(map[string]any)
-	for key, value := range encoded {
-		values[key] = value
-		if decoded, err := base64.StdEncoding.DecodeString(fmt.Sprint(value)); err == nil {
-			values[key] = string(decoded)
-		}
-	}
-	plain, _ := object["stringData"].(map[string]any)
-	maps.Copy(values, plain)
-	return values
-}
-
-// AddSecretCredentials adds the values of a Secret whose keys suggest a credential.
-func (s Set) AddSecretCredentials(object map[string]any) { s.AddCredentials(secretValues(object)) }
-
-// AddSecret adds all values of a Secret.
-func (s Set) AddSecret(object map[string]any) {
-	for _, value := range secretValues(object) {
-		s.add(value)
-	}
-}
-
-// longestFirst returns the set's strings, sorted by decreasing length. They must be replaced in
-// this order: replacing a short secret inside a longer secret would leave the rest of the longer
-// secret visible.
-func (s Set) longestFirst() []string {
-	return slices.SortedFunc(maps.Keys(s), func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(a, b)) })
-}
-
-// Text replaces each of the set's strings in a message with "(sensitive)". It also finds a string
-// in its escaped form, as %q prints it.
-func (s Set) Text(text string) string {
-	for _, secret := range s.longestFirst() {
-		quoted := strconv.Quote(secret)
-		text = strings.NewReplacer(quoted[1:len(quoted)-1], Sensitive, secret, Sensitive).Replace(text)
 	}
 	return text
 }
 
-// Error hides the set's strings in an error's message. errors.Is and errors.As still work.
-func (s Set) Error(err error) error {
+// Text hides the secrets in a message or a log excerpt.
+func (s Set) Text(text string) string {
+	h := s.hider(sensitive)
+	return h.knownIn(h.assignments(h.shapes(text), true), shortest)
+}
+
+// Error hides the secrets in an error's message. errors.Is and errors.As still work.
+func (s Set) Error(err error) error { return Error(err, s.Text) }
+
+// Error is like Set.Error, for a function that hides the secrets in a text.
+func Error(err error, hide func(string) string) error {
 	if err == nil {
 		return nil
 	}
-	return redactedError{s.Text(err.Error()), err}
+	if text := hide(err.Error()); text != err.Error() {
+		return redactedError{text, err}
+	}
+	return err
 }
 
 type redactedError struct {
@@ -191,38 +98,86 @@ type redactedError struct {
 func (e redactedError) Error() string { return e.text }
 func (e redactedError) Unwrap() error { return e.cause }
 
-// Object returns a copy of an object in which the set's strings are hidden.
-func (s Set) Object(object map[string]any) map[string]any {
-	if len(s) == 0 {
-		return object
+// File hides the secrets in the content of a configuration file or script.
+func (s Set) File(content string) string { return s.hider(sensitive).content(content) }
+
+func (h hider) content(text string) string { return h.knownIn(h.file(text), shortestPart) }
+
+// FileChange is like File for the old and the new content. A secret that changes is shown as
+// "(sensitive, before)" and "(sensitive, after)", so that a diff still has its line.
+func (s Set) FileChange(old, changed string) (shownOld, shownChanged string) {
+	return change(s, old, changed, hider.content)
+}
+
+// Object returns a copy of a Kubernetes object without its secrets.
+func (s Set) Object(object map[string]any) map[string]any { return s.hider(sensitive).root(object) }
+
+// ObjectChange is like FileChange for Kubernetes objects.
+func (s Set) ObjectChange(old, changed map[string]any) (shownOld, shownChanged map[string]any) {
+	return change(s, old, changed, hider.root)
+}
+
+func change[T any](s Set, old, changed T, walk func(hider, T) T) (shownOld, shownChanged T) {
+	secretsOf := func(side T) (map[string][]string, T) {
+		found := map[string][]string{}
+		return found, walk(s.hider(func(name, value string, _ verdict) string {
+			found[name] = append(found[name], value)
+			return Sensitive
+		}), side)
 	}
-	parts := slices.DeleteFunc(s.longestFirst(), func(secret string) bool { return len(secret) < shortestPart })
-	var hideIn func(any) any
-	hideIn = func(value any) any {
-		switch value := value.(type) {
-		case map[string]any:
-			shown := make(map[string]any, len(value))
-			for key, field := range value {
-				shown[key] = hideIn(field)
+	inOld, shownOld := secretsOf(old)
+	inChanged, shownChanged := secretsOf(changed)
+	if maps.EqualFunc(inOld, inChanged, slices.Equal) {
+		return shownOld, shownChanged
+	}
+	mark := func(side T, other map[string][]string, marker string, all bool) T {
+		return walk(s.hider(func(name, value string, _ verdict) string {
+			if all || len(other[name]) > 0 && !slices.Contains(other[name], value) {
+				return marker
 			}
-			return shown
-		case []any:
-			shown := make([]any, len(value))
-			for i, element := range value {
-				shown[i] = hideIn(element)
-			}
-			return shown
-		case string:
-			if s[value] {
-				return Sensitive
-			}
-			for _, secret := range parts {
-				value = strings.ReplaceAll(value, secret, Sensitive)
-			}
-			return value
+			return Sensitive
+		}), side)
+	}
+	shownOld, shownChanged = mark(old, inChanged, before, false), mark(changed, inOld, after, false)
+	if reflect.DeepEqual(shownOld, shownChanged) { // the secrets have only changed places
+		return mark(old, nil, before, true), mark(changed, nil, after, true)
+	}
+	return shownOld, shownChanged
+}
+
+func (s Set) add(value string) {
+	if value = strings.TrimSpace(value); len(value) >= shortest && !strings.Contains(value, Generated) && !strings.Contains(value, Sensitive) {
+		s[value] = true
+		s[base64.StdEncoding.EncodeToString([]byte(value))] = true
+		if number, err := strconv.ParseFloat(value, 64); err == nil && number >= 1e6 {
+			s[fmt.Sprint(number)] = true // Go and Helm print large numbers with an exponent
 		}
-		return value
 	}
-	shown, _ := hideIn(object).(map[string]any)
-	return shown
+}
+
+func (s Set) collector() hider {
+	return hider{hide: func(_, value string, v verdict) string {
+		if v == secret {
+			s.add(value)
+		}
+		return Sensitive
+	}}
+}
+
+// AddCredentials adds the credentials in chart values, a Kubernetes object or a file's content. It
+// leaves out the values that are hidden only as a precaution, such as the user name in a Secret.
+func (s Set) AddCredentials(values any) {
+	s.collector().value("", "", values)
+	if object, ok := values.(map[string]any); ok {
+		s.collector().value("", "", secretValues(object))
+	}
+}
+
+// AddSecret adds the credentials in an object and, if it is a Secret, all of its values. Use such a
+// Set only for messages.
+func (s Set) AddSecret(object map[string]any) {
+	s.AddCredentials(object)
+	for _, value := range secretValues(object) {
+		s.add(scalar(value))
+	}
 }

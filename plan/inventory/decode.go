@@ -13,6 +13,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 	"github.com/zclconf/go-cty/cty/convert"
 
+	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan/spelling"
 )
 
@@ -181,7 +182,7 @@ func sourceOrder(attrs hclsyntax.Attributes) []string {
 
 func unknownAttributeIn(b *block, attr *hclsyntax.Attribute) *problem {
 	p := unknownAttribute.at(attr.NameRange.Ptr(), "There is no attribute %q %s.", attr.Name, b.where())
-	if secretName.MatchString(attr.Name) {
+	if redact.IsSecretName(attr.Name) {
 		p.secret()
 	}
 	if nested := b.nested(attr.Name); nested != nil {

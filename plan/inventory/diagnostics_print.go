@@ -15,6 +15,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/kinstall/kinstall/internal/english"
+	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan/clean"
 )
 
@@ -71,9 +72,9 @@ func (p printer) diagnostic(files map[string]*hcl.File, diag *hcl.Diagnostic) {
 		p.snippet(file, *diag.Subject, code)
 	}
 	for _, value := range valuesIn(diag) {
-		fmt.Fprintf(p.out, "     with %s\n", value)
+		fmt.Fprintf(p.out, "     with %s\n", redact.Set(nil).Text(value))
 	}
-	p.paragraph("  ", 0, diag.Detail)
+	p.paragraph("  ", 0, redact.Set(nil).Text(diag.Detail))
 	if hint := Hint(diag); hint != "" {
 		p.paragraph("  "+p.paint(cyan, "Hint:")+" ", len("Hint: "), hint)
 	}
@@ -92,7 +93,7 @@ func (p printer) snippet(file *hcl.File, subject hcl.Range, code string) {
 	}
 	fmt.Fprintf(p.out, "  on %s:\n", clean.Text(where))
 	line, start, end, ok := lineOf(file, subject)
-	if !ok {
+	if !ok || redact.IsSecret(line) {
 		return
 	}
 	line, start, end = window(line, start, end)
@@ -273,7 +274,7 @@ type JSONPos struct {
 func JSONDiagnostics(diags hcl.Diagnostics) []JSONDiagnostic {
 	list := make([]JSONDiagnostic, 0, len(diags))
 	for _, diag := range diags {
-		j := JSONDiagnostic{Severity: "error", Summary: diag.Summary, Detail: diag.Detail, Hint: Hint(diag)}
+		j := JSONDiagnostic{Severity: "error", Summary: diag.Summary, Detail: redact.Set(nil).Text(diag.Detail), Hint: Hint(diag)}
 		if diag.Severity == hcl.DiagWarning {
 			j.Severity = "warning"
 		}

@@ -3,7 +3,6 @@ package inventory
 import (
 	"crypto/sha256"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +10,8 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 	ctyjson "github.com/zclconf/go-cty/cty/json"
+
+	"github.com/kinstall/kinstall/internal/redact"
 )
 
 // Present is a fingerprint that only says that something is set. It is used for blocks, and for
@@ -30,7 +31,29 @@ const DigestPrefix = "sha256:"
 // The second argument maps the paths of non-secret local files to their content. A setting that
 // names one of these files gets the digest of the content. Any other local file gets Present.
 func Fingerprints(inv *Inventory, public map[string][]byte) map[string]string {
-	f := fingerprinter{all: map[string]string{}, public: public}
+	return fingerprinter{all: map[string]string{}, public: public, secret: func([]byte) string { return Present }}.inventory(inv)
+}
+
+// FingerprintsWithSecrets is like Fingerprints, but a value that may be a secret gets its
+// SecretFingerprint. So does a setting that names a file in the map private.
+func FingerprintsWithSecrets(inv *Inventory, public, private map[string][]byte) map[string]string {
+	return fingerprinter{all: map[string]string{}, public: public, private: private, secret: SecretFingerprint}.inventory(inv)
+}
+
+// SecretFingerprint returns the fingerprint of content that may be secret. It has only 16 bits:
+// enough to notice nearly every change, but too few to confirm a guessed password.
+func SecretFingerprint(content []byte) string {
+	return DigestFingerprint(content)[:secretFingerprintLength]
+}
+
+const secretFingerprintLength = len(DigestPrefix) + 4
+
+// IsSecretFingerprint reports whether a fingerprint is a result of SecretFingerprint.
+func IsSecretFingerprint(fingerprint string) bool {
+	return len(fingerprint) == secretFingerprintLength && strings.HasPrefix(fingerprint, DigestPrefix)
+}
+
+func (f fingerprinter) inventory(inv *Inventory) map[string]string {
 	for _, b := range schema().blocks {
 		if !b.apart {
 			f.blocks("", b, inv)
@@ -73,21 +96,19 @@ var workstationSettings = []string{
 }
 
 // opaqueAttributes lists the attributes for scripts, chart values and user names. They often hold
-// secrets, so their fingerprint is always Present.
+// secrets, so they always count as secret.
 var opaqueAttributes = []string{"run", "unless", "values", "username"}
 
 // localPathKinds lists the names of the attribute types whose values are paths on the workstation.
 var localPathKinds = []string{"path", "list of paths", "path or URL", "list of paths and URLs", "map of files", "map of images"}
 
-// secretLike matches the names and values of free-form settings that may hold a credential.
-var secretLike = regexp.MustCompile(`(?i)pass|pwd|secret|token|credential|auth|key|header|env|://[^/]*@`)
-
 // longestFingerprint is the size in bytes above which a value is replaced by its digest.
 const longestFingerprint = 80
 
 type fingerprinter struct {
-	all    map[string]string
-	public map[string][]byte
+	all             map[string]string
+	public, private map[string][]byte
+	secret          func([]byte) string // returns the fingerprint of a value that may be secret
 }
 
 // The method blocks adds the fingerprints of all blocks of type b. The prefix is the path of the
@@ -118,7 +139,7 @@ func (f fingerprinter) body(path string, b *block, target any) {
 		switch v := valueOf(a.at(target)); {
 		case v == cty.NilVal || isEmpty(v) || v.RawEquals(cty.False) && a.fallback == "" && a.computed == "":
 		case slices.Contains(opaqueAttributes, a.name) || name == "backup.after":
-			f.all[name] = Present
+			f.all[name] = f.secret([]byte(jsonText(v)))
 		case slices.Contains(localPathKinds, a.kind.name):
 			flatten(name, v, f.localFile)
 		case a.name == "args" || a.name == "settings":
@@ -135,7 +156,8 @@ func (f fingerprinter) body(path string, b *block, target any) {
 // differences returns the fingerprints of the settings in a host's block that differ from the
 // top-level block.
 func (f fingerprinter) differences(b *block, target any) map[string]string {
-	own := fingerprinter{all: map[string]string{}, public: f.public}
+	own := f
+	own.all = map[string]string{}
 	own.body(b.name, b, target)
 	for path, value := range own.all {
 		if f.all[path] == value {
@@ -165,7 +187,9 @@ func flatten(path string, v cty.Value, leaf func(string, cty.Value)) {
 
 func (f fingerprinter) value(path string, v cty.Value) {
 	text := jsonText(v)
-	if len(text) > longestFingerprint {
+	if redact.IsSecret(text) {
+		text = f.secret([]byte(text))
+	} else if len(text) > longestFingerprint {
 		text = DigestFingerprint([]byte(text))
 	}
 	f.all[path] = text
@@ -178,12 +202,14 @@ func (f fingerprinter) localFile(path string, v cty.Value) {
 	}
 	if content, ok := f.public[v.AsString()]; ok {
 		f.all[path] = DigestFingerprint(content)
+	} else if content, ok := f.private[v.AsString()]; ok {
+		f.all[path] = f.secret(content)
 	}
 }
 
 // freeForm adds the fingerprint of a flag or setting whose meaning kinstall does not know. A
-// boolean is recorded as it is. Otherwise, if the name or value suggests a credential, the
-// fingerprint is Present. Of the remaining values, numbers are recorded as they are, and all others
+// boolean is recorded as it is. Otherwise, the value counts as secret if its name or content
+// suggests a credential. Of the remaining values, numbers are recorded as they are, and all others
 // as a digest.
 func (f fingerprinter) freeForm(path string, v cty.Value) {
 	text := jsonText(v)
@@ -191,8 +217,8 @@ func (f fingerprinter) freeForm(path string, v cty.Value) {
 	switch {
 	case text == "true" || text == "false":
 		f.all[path] = text
-	case secretLike.MatchString(path) || secretLike.MatchString(text):
-		f.all[path] = Present
+	case redact.IsSecret(text, strings.Split(path, ".")...):
+		f.all[path] = f.secret([]byte(text))
 	case err == nil:
 		f.all[path] = text
 	default:

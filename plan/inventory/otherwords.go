@@ -111,9 +111,6 @@ func otherName(name string, b *block) string {
 	return ""
 }
 
-// secretName matches attribute names whose source line is hidden in messages.
-var secretName = regexp.MustCompile(`(?i)pass|secret|token`)
-
 // isWord reports whether s is one of the space-separated words. It ignores case, hyphens and
 // underscores.
 func isWord(s, words string) bool {

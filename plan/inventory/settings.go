@@ -22,7 +22,7 @@ func settings(name string, check func(map[string]any) []*problem) kind {
 		want: cty.DynamicPseudoType,
 		set: func(_ env, v cty.Value, dst any) []*problem {
 			if !v.Type().IsObjectType() && !v.Type().IsMapType() {
-				return one(problemf(wrongType, "The value is %s; expected an object, like { key = \"value\" }.", typeName(v.Type())))
+				return one(problemf(wrongType, "The value is %s; expected an object, like { name = \"text\" }.", typeName(v.Type())))
 			}
 			plain, f := plainValue(v)
 			if f != nil {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
-	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -178,6 +177,7 @@ func NewDocument(d *plan.Delta) Document {
 		}
 		doc.Hosts = append(doc.Hosts, host)
 	}
+	doc.redact(d)
 	for _, p := range d.Problems {
 		named := func(h Host) bool { return h.Name == p.Host }
 		if host := hostOf(d, p.Host); host.Address != "" && !slices.ContainsFunc(doc.Hosts, named) && !slices.ContainsFunc(doc.Elsewhere, named) {
@@ -266,7 +266,7 @@ func (doc *Document) addRules(rules map[plan.StepID]*plan.Rule) map[plan.StepID]
 func changeOf(item plan.Item) Change {
 	id := item.Step.Resource.ID()
 	c := Change{
-		Host: item.Step.Host, ID: id, Kind: string(id.Kind()), Name: id.Name(), RevertsItself: item.RevertsItself(), Brief: briefOf(item), Change: redacted(*item.Change),
+		Host: item.Step.Host, ID: id, Kind: string(id.Kind()), Name: id.Name(), RevertsItself: item.RevertsItself(), Brief: briefOf(item), Change: *item.Change,
 		Block: item.Step.Block, Checks: checksOf(item.Step),
 	}
 	if text := c.Text; text != nil && (isBinary(text.Before) || isBinary(text.After)) {
@@ -312,23 +312,4 @@ func hostOf(d *plan.Delta, name string) Host {
 // The method blocked reports whether an unreachable host prevents the apply.
 func (doc *Document) blocked() bool {
 	return slices.ContainsFunc(doc.Hosts, func(h Host) bool { return h.Error != "" && !h.Skipped })
-}
-
-// The function redacted returns a copy of a change without its sensitive values. This is a
-// safeguard: a resource's Diff method should already have left them out.
-func redacted(c resource.Change) resource.Change {
-	c.Evidence, c.Removes, c.Record = "", nil, fact.Record{} // only apply needs these
-	if c.Sensitive {
-		c.Text = nil
-	}
-	fields := append([]resource.Field{}, c.Fields...)
-	for i, f := range fields {
-		if f.Sensitive {
-			fields[i] = resource.Field{Name: f.Name, Sensitive: true}
-		}
-	}
-	if c.Fields = nil; len(fields) > 0 {
-		c.Fields = fields
-	}
-	return c
 }

@@ -76,7 +76,7 @@ func (o Object) Diff(facts fact.Set) (Change, error) {
 // Compare is like Diff, but takes the result of the object query as its argument. The argument is
 // nil if the API server does not answer.
 func (o Object) Compare(found *fact.Object) (Change, error) {
-	change := Change{Action: Deferred, Text: &Text{Name: "object", After: o.YAML}, Record: o.Remembered()}
+	change := Change{Action: Deferred, Text: &Text{Name: objectText, After: o.YAML}, Record: o.Remembered()}
 	switch {
 	case found == nil:
 		change.because(Unknown, "the API server does not answer yet")
@@ -102,7 +102,7 @@ func (o Object) Compare(found *fact.Object) (Change, error) {
 			change.because(Drift, "deleted on the cluster")
 		}
 	case found.Live != found.Planned || len(found.Differences) > 0:
-		change.Action, change.Text = Update, &Text{Name: "object", Before: found.Live, After: found.Planned}
+		change.Action, change.Text = Update, &Text{Name: objectText, Before: found.Live, After: found.Planned}
 		change.Reasons = []Reason{o.whyDifferent(*found)}
 	default:
 		change.Action, change.Text = NoOp, nil

@@ -7,7 +7,8 @@
 //   - Queries lists every fact that Diff reads.
 //   - Diff never guesses. A missing fact is an error (fact.ErrNotObserved), and a change that
 //     depends on the result of earlier steps is Deferred.
-//   - A Change never contains a sensitive value.
+//   - A Change never contains a value that the resource knows to be secret. Change.Redacted hides
+//     the credentials in other content.
 package resource
 
 import (

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/crypto/scrypt"
 
+	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -164,13 +165,22 @@ func inputs(salt []byte, sources []Source) ([]Input, error) {
 
 func changes(salt []byte, d *plan.Delta) ([]Change, error) {
 	all := []Change{}
+	shown := map[resource.Text]resource.Text{} // most files are the same on many hosts
 	for _, item := range d.Items {
 		if !item.Change.Changes() {
 			continue
 		}
-		c := Change{Host: item.Step.Host, ID: item.Step.Resource.ID(), Action: item.Change.Action, Found: found(item.Change)}
+		change := *item.Change
+		secret := change.Sensitive && change.Evidence != ""
+		if text := change.Text; text != nil {
+			if _, ok := shown[*text]; !ok {
+				shown[*text] = text.Redacted()
+			}
+			secret = secret || shown[*text] != *text
+		}
+		c := Change{Host: item.Step.Host, ID: item.Step.Resource.ID(), Action: change.Action, Found: found(&change, secret)}
 		var err error
-		if c.Digest, err = digestOf(salt, item.Change); err != nil {
+		if c.Digest, err = digestOf(salt, &change, secret); err != nil {
 			return nil, err
 		}
 		all = append(all, c)
@@ -180,7 +190,7 @@ func changes(salt []byte, d *plan.Delta) ([]Change, error) {
 
 // digestOf hashes the old and new state of a change. It excludes the reasons, because their wording
 // may differ after the plan is partly applied.
-func digestOf(salt []byte, c *resource.Change) (string, error) {
+func digestOf(salt []byte, c *resource.Change, secret bool) (string, error) {
 	content, err := json.Marshal(struct {
 		Action   resource.Action
 		Fields   []resource.Field
@@ -191,7 +201,7 @@ func digestOf(salt []byte, c *resource.Change) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if c.Sensitive && c.Evidence != "" {
+	if secret {
 		return digest(salt, content)
 	}
 	sum := sha256.Sum256(content)
@@ -209,10 +219,10 @@ func digest(salt, content []byte) (string, error) {
 
 // The function found describes the current state of the resource that a change modifies, such as
 // "mode 0644" or "nothing".
-func found(c *resource.Change) string {
+func found(c *resource.Change, secret bool) string {
 	const enough = 12 // hex digits needed to tell two digests apart
 	switch {
-	case c.Sensitive && c.Evidence != "":
+	case secret && c.Evidence != "":
 		return "other content (sensitive, not shown)"
 	case len(c.Evidence) > enough:
 		return "sha256 " + c.Evidence[:enough] + "…"
@@ -230,8 +240,8 @@ func found(c *resource.Change) string {
 	}
 	switch {
 	case text != "":
-		return text
-	case c.Text != nil && c.Text.Before != "":
+		return redact.Set(nil).Text(text)
+	case c.Text != nil && c.Text.Before != "" && !secret:
 		sum := sha256.Sum256([]byte(c.Text.Before))
 		return c.Text.Name + " with sha256 " + hex.EncodeToString(sum[:])[:enough] + "…"
 	case c.Action == resource.Create:

@@ -151,6 +151,12 @@ func New(d *plan.Delta, failed map[resource.Check]error) Document {
 	slices.SortStableFunc(j.doc.Findings, func(a, b Finding) int {
 		return cmp.Compare(slices.Index(severities, a.Severity), slices.Index(severities, b.Severity))
 	})
+	if len(j.doc.Findings) > 0 {
+		hide := d.Redactor()
+		for i, f := range j.doc.Findings {
+			j.doc.Findings[i].Text, j.doc.Findings[i].Hint = hide(f.Text), hide(f.Hint)
+		}
+	}
 	j.doc.Well = len(j.doc.Findings) == 0
 	return j.doc
 }

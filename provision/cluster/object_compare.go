@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -91,13 +92,15 @@ func (c *Client) check(ctx context.Context, o objectCheck) (fact.Object, error) 
 	var found fact.Object
 	compared, err := c.compare(ctx, o, &found)
 	secrets := redact.Set{}
-	secrets.AddSecret(o.want.Object)
-	if compared.live != nil {
-		secrets.AddSecret(compared.live.Object)
+	if err != nil {
+		maps.Copy(secrets, o.hide)
+		if secrets.AddSecret(o.want.Object); compared.live != nil {
+			secrets.AddSecret(compared.live.Object)
+		}
 	}
 	if status := apierrors.APIStatus(nil); errors.As(err, &status) && !apierrors.IsUnauthorized(err) {
 		classify(err, &found)
-		found.Refused, found.Failed = o.hide.Text(secrets.Text(found.Refused)), o.hide.Text(secrets.Text(found.Failed))
+		found.Refused, found.Failed = secrets.Text(found.Refused), secrets.Text(found.Failed)
 	} else if err != nil {
 		return fact.Object{}, secrets.Error(err)
 	}
@@ -112,15 +115,19 @@ func (c *Client) check(ctx context.Context, o objectCheck) (fact.Object, error) 
 	}
 	reduce(live)
 	reduce(planned)
-	before, after := redact.SecretChange(live.Object, planned.Object)
-	if found.Live = shown(o.hide, before); compared.planned != nil {
-		found.Planned = shown(o.hide, after)
+	hide := redact.Set{}
+	maps.Copy(hide, o.hide)
+	hide.AddCredentials(live.Object)
+	hide.AddCredentials(planned.Object)
+	before, after := hide.ObjectChange(live.Object, planned.Object)
+	if found.Live = toYAML(before); compared.planned != nil {
+		found.Planned = toYAML(after)
 	}
 	return found, nil
 }
 
-func shown(hide redact.Set, object map[string]any) string {
-	text, err := yaml.Marshal(hide.Object(object))
+func toYAML(object map[string]any) string {
+	text, err := yaml.Marshal(object)
 	if err != nil {
 		panic(err) // unreachable: the value was decoded from JSON, so it can be encoded
 	}

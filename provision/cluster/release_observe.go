@@ -125,7 +125,7 @@ func describe(at resource.Object, o helm.Object, hide redact.Set) fact.ReleaseOb
 	return fact.ReleaseObject{
 		APIVersion: at.APIVersion, Kind: at.Kind, Namespace: at.Namespace, Name: at.Name,
 		Manifest: encode(inNamespace(o.Unstructured, at.Namespace).Object),
-		YAML:     shown(hide, redact.Secret(inNamespace(o.Stable(), at.Namespace).Object)),
+		YAML:     toYAML(hide.Object(inNamespace(o.Stable(), at.Namespace).Object)),
 	}
 }
 

@@ -11,6 +11,8 @@ import (
 
 	kjson "k8s.io/apimachinery/pkg/util/json"
 	"sigs.k8s.io/yaml"
+
+	"github.com/kinstall/kinstall/internal/redact"
 )
 
 // leaves is a configuration document as a flat map from paths to values. Lists and empty objects
@@ -193,17 +195,10 @@ func (c *converter) reportOdd(n *node, prefix string, odd []string) {
 	}
 }
 
-var (
-	secretName  = regexp.MustCompile(`(?i)(password|passwd|secret|token|api-?key|credentials?|(^|\x1f)(auth|env|headers?|staticPodURLHeader)(\x1f.*)?)$`)
-	secretValue = regexp.MustCompile(`://[^/\s]*@|(?i)(password|secret|token)=`)
-)
-
 // withoutSecrets removes and reports the values that may be credentials.
 func (c *converter) withoutSecrets(n *node, prefix string, l leaves) leaves {
 	for _, key := range sortedKeys(l) {
-		value := l.text(key)
-		harmless := strings.HasPrefix(value, "/") || value == "true" || value == "false"
-		if secretName.MatchString(key) && !harmless || secretValue.MatchString(value) {
+		if redact.IsSecret(l.text(key), strings.Split(key, separator)...) {
 			c.report(n, prefix+"."+dotted(key), "Accept this, and then add the value to the inventory through a variable.",
 				"%s.%s may hold a credential, and the import writes no credentials into the inventory.", prefix, dotted(key))
 			delete(l, key)

@@ -10,8 +10,7 @@ import (
 )
 
 // fingerprints returns a fingerprint of each inventory setting, for the history of applies. The
-// fingerprints also cover the content of local files and add-ons, except content that may hold
-// secrets.
+// fingerprints also cover the content of local files and add-ons.
 func (c *Compiler) fingerprints() map[string]string {
 	public := map[string][]byte{}
 	for path, secret := range PolicyFiles(c.Inventory) {
@@ -26,15 +25,26 @@ func (c *Compiler) fingerprints() map[string]string {
 			}
 		}
 	}
-	all := inventory.Fingerprints(c.Inventory, public)
+	all := inventory.FingerprintsWithSecrets(c.Inventory, public, c.files)
 	for _, a := range c.Inventory.Addons {
-		digests, _, _ := bytes.Cut(bytes.Clone(c.files[Rendered(a)]), []byte("\n"))
+		chart, values, _ := bytes.Cut(c.files[Rendered(a)], []byte("\n"))
+		objects, secrets := bytes.Clone(chart), []byte(nil)
 		for _, id := range c.Steps[c.places[model.NewStepID(model.Cluster, AddonGate(a.Name, nil).ID())]].After {
-			if o, ok := c.Steps[c.places[id]].Resource.(resource.Object); ok && o.Addon && o.Kind != "Secret" {
-				digests = append(digests, o.Digest()...)
+			switch o, _ := c.Steps[c.places[id]].Resource.(resource.Object); {
+			case o.Addon && o.Kind == "Secret":
+				secrets = append(secrets, o.Digest()...)
+			case o.Addon:
+				objects = append(objects, o.Digest()...)
 			}
 		}
-		all[fmt.Sprintf("addon %q.objects", a.Name)] = inventory.DigestFingerprint(digests)
+		block := fmt.Sprintf("addon %q", a.Name)
+		all[block+".objects"] = inventory.DigestFingerprint(objects)
+		if len(a.Values)+len(a.ValuesFiles) > 0 {
+			all[block+".values"] = inventory.SecretFingerprint(values)
+		}
+		if secrets != nil {
+			all[block+".secrets"] = inventory.SecretFingerprint(secrets)
+		}
 	}
 	return all
 }

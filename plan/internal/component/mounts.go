@@ -1,13 +1,13 @@
 package component
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"path"
 	"slices"
 	"strings"
 
+	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -60,7 +60,7 @@ func (c *Compiler) userMounts(host string, p staticPod) (files []resource.Input,
 	secrets := PolicyFiles(c.Inventory) // a source file is sensitive if any block marks it as sensitive
 	for _, f := range p.block.Files {
 		content := c.operatorFile(f.Source)
-		sensitive := secrets[f.Source] || holdsPrivateKey(content)
+		sensitive := secrets[f.Source] || redact.HasPrivateKey(string(content))
 		if isSchedulerConfig(p.name, p.block, f) {
 			content = schedulerConfig(content, p.args)
 		}
@@ -80,12 +80,6 @@ func (c *Compiler) userMounts(host string, p staticPod) (files []resource.Input,
 	slices.SortFunc(files, func(a, b resource.Input) int { return cmp.Compare(a.ID(), b.ID()) })
 	slices.SortFunc(mounts, func(a, b mount) int { return strings.Compare(a.Path, b.Path) })
 	return files, mounts
-}
-
-// holdsPrivateKey reports whether a file contains a private key, in PEM format or embedded in a
-// kubeconfig.
-func holdsPrivateKey(content []byte) bool {
-	return bytes.Contains(content, []byte("PRIVATE KEY-----")) || bytes.Contains(content, []byte("client-key-data"))
 }
 
 // copyPath returns the path at which a host stores the file of a `file` block. The path is in

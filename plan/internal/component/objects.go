@@ -111,7 +111,7 @@ func (o object) resource() resource.Object {
 	return resource.Object{
 		APIVersion: o.text("apiVersion"), Kind: o.kind(),
 		Namespace: o.text("metadata", "namespace"), Name: o.text("metadata", "name"),
-		Manifest: Must(json.Marshal(o)), YAML: string(Must(yaml.Marshal(redact.Secret(o)))),
+		Manifest: Must(json.Marshal(o)), YAML: string(Must(yaml.Marshal(redact.Set(nil).Object(o)))),
 	}
 }
 

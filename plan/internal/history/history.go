@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
 )
 
 const (
@@ -128,7 +129,10 @@ func (l Log) firstMissed(settings map[string]string, from fact.Checkout) int {
 		for _, c := range apply.Changes {
 			own := settings[c.Setting]
 			setsBack = setsBack || own == c.Before && own != l.Settings[c.Setting]
-			descends = descends || own == c.After && !seen[[2]string{c.Setting, c.After}]
+			// Earlier versions of kinstall did not record the values of secrets. The first apply of
+			// this version records them as changes, although it does not introduce them.
+			recorded := inventory.IsSecretFingerprint(c.After) || c.Before == inventory.Present && c.After != ""
+			descends = descends || own == c.After && !recorded && !seen[[2]string{c.Setting, c.After}]
 			seen[[2]string{c.Setting, c.Before}] = true
 		}
 		switch {

@@ -50,6 +50,8 @@ func TestUndoneChanges(t *testing.T) {
 		"a later apply changed no setting":      {[]string{"v=1", "v=2", "v=2"}, "v=1", []string{"v by 1"}},
 		"a later apply restored an old value":   {[]string{"v=1", "v=2", "v=2 h=x", "v=1 h=x"}, "v=1", []string{"h by 2"}},
 		"after a deliberate revert":             {[]string{"v=1", "v=2", "v=1"}, "v=1 w=1", nil},
+		"a secret was recorded later":           {[]string{"v=1 s=(set)", "v=2 s=(set)", "v=2 s=sha256:0123"}, "v=1 s=sha256:0123", []string{"v by 1"}},
+		"an old secret":                         {[]string{"s=sha256:0123", "s=sha256:4567"}, "s=sha256:0123", []string{"s by 1"}},
 		"someone else reverted":                 {[]string{"v=1", "v=2", "v=1"}, "v=2", []string{"v by 2"}},
 	} {
 		var log Log

@@ -135,9 +135,6 @@ func (c Cluster) Begun(observed model.Observed) bool {
 	})) > 0
 }
 
-// secretLine matches the settings, flags and URLs that hold credentials.
-var secretLine = regexp.MustCompile(`(?im)^\W*(client-key-data|\w*password|\w*token|auth|authorization)\W*[:=]|(password|secret|token)=|://[^/\s]*@`)
-
 // handovers describes how a unit replaces kubeadm's service, as the fields of its change.
 var handovers = map[resource.ID][]resource.Field{
 	kubeletID: {{Name: "masks", After: resource.KubeadmDropIn}},
@@ -149,14 +146,15 @@ var handovers = map[resource.ID][]resource.Field{
 }
 
 // Describe completes the planned change of a step on an imported host. It names the takeover as
-// the reason for a restart, and hides the previous content of a file that holds credentials.
+// the reason for a restart, and hides the credentials in kubeadm's files.
 func Describe(item model.Item, facts fact.Set) {
 	change, id := item.Change, item.Step.Resource.ID()
 	if !isImported(facts) || !change.Changes() {
 		return
 	}
-	if change.Text != nil && (id.Kind() == resource.KindFile || isKubeadms(facts, id)) && secretLine.MatchString(change.Text.Before) {
-		change.Text, change.Sensitive = nil, true
+	if change.Text != nil {
+		shown := change.Text.Redacted()
+		change.Text = &shown
 	}
 	if isKubeadms(facts, id) && (change.Action == resource.Restart || change.Action == resource.Update) {
 		change.Reasons = []resource.Reason{{Cause: resource.Intent, Text: "restart: kinstall takes it over from kubeadm"}}
