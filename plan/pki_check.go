@@ -109,7 +109,7 @@ func (p *Plan) CheckPKI(observed Observed) *Problem {
 	record, holders := p.KeyRecord(observed)
 	relations := map[string]keyset.Relation{}
 	for name := range record.Keys {
-		if relation := record.Compare(name, p.pki.Keys[name]); !relation.Usable() && p.pki.Includes(name) {
+		if relation := record.Compare(name, p.pki.Keys[name]); !relation.Usable() {
 			relations[name] = relation
 		}
 	}

@@ -63,11 +63,66 @@ func TestSimulatedTeam(t *testing.T) {
 	}
 }
 
+// TestSecretOutlivesItsStep removes a step with a secret for one apply, and then adds the step
+// again. The hosts must get the same secret, whichever pki directory each apply uses.
+func TestSecretOutlivesItsStep(t *testing.T) {
+	seeded(t)
+	unlessSaid(t, "rapid.checks", "1")
+	firstKey := t.TempDir()
+	rapid.Check(t, func(rt *rapid.T) {
+		m := &team{t: rt, tb: t, w: newWorld(t, testCA{}), masters: 1, retired: map[string]bool{}, outcomes: map[string]int{}}
+		m.inventories, m.plans, m.firstKey = map[string]*inventory.Inventory{}, map[string]*Plan{}, firstKey
+		m.w.clock, m.w.intercept = time.Now(), m.carryOut
+		apply := func(d *workstation) {
+			if !m.run("apply", d, m.compile(d, ""), false) {
+				rt.Fatal("the apply was refused")
+			}
+		}
+		// A CI job starts without a pki directory.
+		job := func(step bool) {
+			d := &workstation{pki: filepath.Join(t.TempDir(), "pki"), step: step}
+			m.recover(d)
+			apply(d)
+		}
+		secret := func() string { return m.w.host("master-0").files[stepSecretPath].SHA256 }
+
+		colleague := &workstation{pki: filepath.Join(t.TempDir(), "pki")}
+		apply(colleague)
+		job(true)
+		first := secret()
+		job(false)
+		if first == "" || secret() != "" {
+			rt.Fatalf("the secret's digest is %q with the step, and %q without it", first, secret())
+		}
+		job(true)
+		if secret() != first {
+			rt.Fatal("the step got a different secret")
+		}
+		job(false)
+
+		// The colleague's pki directory never had the secret.
+		for _, colleague.step = range []bool{false, true} {
+			problems := m.diff(m.compile(colleague, "")).Problems
+			if len(problems) != 1 || !strings.Contains(problems[0].Summary, `the secret of step "queue" is missing`) || !strings.Contains(problems[0].Hint, "kinstall recover") {
+				rt.Fatalf("step in the inventory: %t, problems: %v", colleague.step, problems)
+			}
+		}
+		m.recover(colleague)
+		apply(colleague)
+		if secret() != first {
+			rt.Fatal("the colleague's apply wrote a different secret")
+		}
+	})
+}
+
+const stepSecretPath = "/etc/queue.secret"
+
 // workstation is one user's directory, with an inventory and pki/. Only the inventory's
-// encryption.key varies.
+// encryption.key and one step vary.
 type workstation struct {
-	pki string
-	key string // "" for no encryption
+	pki  string
+	key  string // "" for no encryption
+	step bool   // true if the inventory has a step with a secret
 }
 
 // The type team is the state of TestSimulatedTeam. It tracks the keys in use and the retired keys
@@ -82,7 +137,7 @@ type team struct {
 	// The next three fields are caches. Without them, loading inventories, compiling plans and
 	// generating RSA keys would take most of the test's time.
 	inventories map[string]*inventory.Inventory // by inventory text; shared by all random test runs
-	plans       map[string]*Plan                // by the inventory's key and the content of the pki directory
+	plans       map[string]*Plan                // by the inventory's settings and the content of the pki directory
 	firstKey    string                          // a directory with the service account key of all installations
 
 	dir      *workstation               // the directory of the running command
@@ -108,6 +163,9 @@ func (m *team) inventory(d *workstation) *inventory.Inventory {
 	text := draft{masters: m.masters, workers: 1, runtime: "containerd", network: `"routes" {}`}.text()
 	if d.key != "" {
 		text += fmt.Sprintf("encryption {\n  key = %q\n}\n", d.key)
+	}
+	if d.step {
+		text += fmt.Sprintf("step \"queue\" {\n  hosts = [\"master-0\"]\n  secret = %q\n}\n", stepSecretPath)
 	}
 	if inv := m.inventories[text]; inv != nil {
 		return inv
@@ -135,7 +193,7 @@ func (m *team) compile(d *workstation, advance string) *Plan {
 		return compileWith(m.tb, inv, m.store)
 	}
 	// Compile is pure, so the same inputs give the same plan.
-	inputs := d.key
+	inputs := fmt.Sprint(d.key, " ", d.step)
 	files, _ := filepath.Glob(filepath.Join(d.pki, "*"))
 	for _, file := range files {
 		content, _ := os.ReadFile(file) // a subdirectory has no content; the store does not read it

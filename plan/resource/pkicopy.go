@@ -28,8 +28,7 @@ type PKICopy struct {
 	// Forgets is true if the apply performs the last stage of a rotation, after which the old CA or
 	// key is no longer trusted.
 	Forgets bool
-	// Secrets names the shared secrets of the inventory's custom steps. The secrets of steps that
-	// are no longer in the inventory are not copied.
+	// Secrets names the shared secrets of the inventory's custom steps.
 	Secrets []string
 	// EncryptionKey is the name of the key that the inventory selects for encryption at rest, or
 	// "".
@@ -49,9 +48,11 @@ func (c PKICopy) Queries() []fact.Query {
 func (c PKICopy) Own() Ownership { return Ownership{}.withDefaults(0o600) }
 
 // Includes reports whether the named CA, key or secret from the pki directory belongs in the copy.
-// Only the secrets of unused custom steps are excluded.
+// A step's secret enters the copy when the inventory first uses it. It stays after the step is
+// removed, because the copy may be the only place that has the secret when the step returns.
 func (c PKICopy) Includes(name string) bool {
-	return !strings.HasPrefix(name, keyset.StepPrefix) || slices.Contains(c.Secrets, name)
+	_, stored := c.Latest.Keys[name]
+	return stored || !strings.HasPrefix(name, keyset.StepPrefix) || slices.Contains(c.Secrets, name)
 }
 
 // Next takes the keys that are now in the pki directory, and returns the updated list of keys for
