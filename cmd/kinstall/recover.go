@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"maps"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/urfave/cli/v2"
@@ -28,7 +30,8 @@ func (a *app) recoverCommand() *cli.Command {
 		Description: `
 Recover pki/ and the lock file from the copy on the control-plane nodes. The
 command writes only missing and outdated files, and moves replaced keys to a
-subdirectory of pki/. No host is changed.
+subdirectory of pki/. An invalid lock file is kept under a new name. No host is
+changed.
 
 You can run it at any time, even before the first apply. CI jobs run it before
 each plan and apply; see docs/guides/teams.md. To restore the cluster's data,
@@ -145,7 +148,7 @@ func readPKICopy(ctx context.Context, hosts connectedFleet, holders []string, wa
 }
 
 // recoverLock merges the cluster's lock file into the local lock file. It reports whether the local
-// file changed.
+// file changed. A local file that is invalid or unreadable can't be merged, and is renamed first.
 func (a *app) recoverLock(r request, inv *inventory.Inventory, content []byte) (bool, error) {
 	r.lock = func() ([]byte, error) { return content, nil }
 	fromCluster := a.read(r)
@@ -154,14 +157,34 @@ func (a *app) recoverLock(r request, inv *inventory.Inventory, content []byte) (
 	}
 	r.lock = nil
 	var local inventory.Lock
+	path := inventory.LockPath(inv.Path)
 	if l := a.read(r); !l.diags.HasErrors() {
 		local = *l.lock
+	} else if err := a.moveLockAside(path); err != nil {
+		return false, err
 	}
-	path, merged := inventory.LockPath(inv.Path), inventory.FormatLock(mergeLocks(inv, *fromCluster.lock, local))
+	merged := inventory.FormatLock(mergeLocks(inv, *fromCluster.lock, local))
 	if present, err := inventory.ReadFile(path); err == nil && bytes.Equal(present, merged) {
 		return false, nil
 	}
 	return true, localfile.Replace(path, merged, 0o644)
+}
+
+// moveLockAside renames an invalid lock file and prints the new name. The file may have the only
+// copy of digests that the user has reviewed.
+func (a *app) moveLockAside(path string) error {
+	// The empty file reserves a unique name, so that the rename never replaces an earlier file.
+	aside, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".replaced-"+a.now().UTC().Format("20060102T150405Z")+"-")
+	if err == nil {
+		aside.Close()
+		if err = os.Rename(path, aside.Name()); err != nil {
+			os.Remove(aside.Name())
+		}
+	}
+	if err != nil {
+		return usageError("fix or move the file, then run the command again", "%s is not a valid lock file, and can't be renamed: %v", path, err)
+	}
+	return a.print(fmt.Sprintf("%s is not a valid lock file, and was moved to %s. Compare that file with the recovered lock file, then delete it.\n", path, filepath.Clean(aside.Name())))
 }
 
 // mergeLocks merges the cluster's copy of the lock file with the local lock file. It keeps a local

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -87,6 +89,36 @@ func TestRecoverMergesTheLockFile(t *testing.T) {
 		want := `subnets={"emei"="10.244.1.0/24"` + c.added + `"shaolin"="10.244.2.0/24"}`
 		if code != exitOK || err != nil || !strings.Contains(strings.Join(strings.Fields(string(content)), ""), want) {
 			t.Errorf("%s: exit code %d, %v\n%s%s", name, code, err, content, th.err.String())
+		}
+	}
+}
+
+func TestRecoverKeepsAnInvalidLockFile(t *testing.T) {
+	th := newTestHarness(t)
+	th.withCopies(`subnets = { "emei" = "10.244.1.0/24" }`)
+	// The clock does not advance, so the names of the kept files must differ by more than the time.
+	for _, c := range []struct {
+		local string
+		kept  bool
+	}{
+		{"<<<<<<< HEAD\nsubnets = {}\n=======\n>>>>>>> main\n", true},
+		{`subnets = { "emei" = "10.244.1.0/24", "wudang" = "10.244.1.0/24" }`, true},
+		{"attribute_of_a_newer_version = true\n", true},
+		{"\xff\xfe\x00", true},
+		{`subnets = { "emei" = "10.244.9.0/24" }`, false},
+	} {
+		before, _ := filepath.Glob("lab.lock.hcl.*")
+		write(t, "lab.lock.hcl", c.local)
+		if code := th.run("recover", "lab.hcl"); code != exitOK {
+			t.Fatalf("%q: exit code %d\n%s", c.local, code, th.err.String())
+		}
+		after, _ := filepath.Glob("lab.lock.hcl.*")
+		kept := slices.ContainsFunc(after, func(path string) bool {
+			content, _ := os.ReadFile(path)
+			return string(content) == c.local && strings.Contains(th.out.String(), path)
+		})
+		if added := len(after) > len(before); kept != c.kept || added != c.kept {
+			t.Errorf("%q: files before %q, after %q\n%s", c.local, before, after, th.out.String())
 		}
 	}
 }
