@@ -43,7 +43,7 @@ func (e env) chartSource(s string) (string, *problem) {
 		return e.resolvePath(s)
 	case strings.Contains(host, "@") || strings.Contains(s, "?"):
 		return "", problemf(invalidSource, "The URL has a user name, a password or a query.").secret().
-			advise("Keep credentials out of the inventory. Download the file and use its path. For registries, kinstall uses the credentials from `docker login`.")
+			advise("Keep credentials out of the inventory. kinstall uses those from `helm repo add`, `helm registry login` and `docker login`. You can also download the file and use its path.")
 	case !r.OCI && !strings.HasPrefix(s, "https://"), file == "", anyText(s) != nil, artifactLocation(r.Location) != nil, strings.ContainsAny(s, `\#%`):
 		return "", problemf(invalidSource, "%s is neither a path nor a plain URL with https:// or oci://.", quote(s)).
 			advise("Write it like \"https://example.com/app.yaml@sha256:…\".")

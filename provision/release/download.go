@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"strings"
 	"time"
 )
 
@@ -164,6 +165,11 @@ func checkRedirect(request *http.Request, via []*http.Request) error {
 		return fmt.Errorf("%w: it leads from https to %s", errRedirect, request.URL.Scheme)
 	case len(via) >= 10:
 		return fmt.Errorf("%w: too many redirects (10)", errRedirect)
+	}
+	// net/http drops a URL's credentials at every redirect to an absolute URL. Restore them, but
+	// only for the same host and port.
+	if first := via[0].URL; first.User != nil && strings.EqualFold(request.URL.Host, first.Host) {
+		request.URL.User = first.User
 	}
 	return nil
 }

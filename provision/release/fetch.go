@@ -70,10 +70,13 @@ func (s *Store) fetch(ctx context.Context, location string, at target, want stri
 	}
 	defer p.discard()
 	var got string
-	if s.mirror == nil && registryLocation.MatchString(location) {
-		got, err = s.pullFile(ctx, location, p)
-	} else {
+	switch {
+	case s.mirror != nil:
 		got, err = s.download(ctx, at.url, p.File, progress)
+	case registryLocation.MatchString(location):
+		got, err = s.pullFile(ctx, location, p)
+	default:
+		got, err = s.downloadWithLogin(ctx, *at.url, p.File, progress)
 	}
 	if err != nil {
 		return "", err

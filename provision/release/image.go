@@ -45,7 +45,7 @@ func (s *Store) pullOnce(ctx context.Context, wanted Image, progress func(done, 
 	if err != nil {
 		return "", err
 	}
-	img, err := remote.Image(ref, append(s.registryOptions(ctx), remote.WithPlatform(platform))...)
+	img, err := remote.Image(ref, append(s.registryOptions(ctx, nil), remote.WithPlatform(platform))...)
 	if err != nil {
 		return "", registryError(image, err)
 	}

@@ -21,8 +21,14 @@ func RegistryLocation(repository, kind, sha256 string) string {
 
 var registryLocation = regexp.MustCompile(`^(.+)/(manifests|blobs)/sha256-([0-9a-f]{64})$`)
 
-func (s *Store) registryOptions(ctx context.Context) []remote.Option {
-	return []remote.Option{remote.WithContext(ctx), remote.WithTransport(httpsOnly{s.transport}), remote.WithAuthFromKeychain(authn.DefaultKeychain)}
+// registryOptions returns the options for a request to a registry. If login is nil, the request
+// uses the credentials of `docker login`.
+func (s *Store) registryOptions(ctx context.Context, login authn.Authenticator) []remote.Option {
+	auth := remote.WithAuthFromKeychain(authn.DefaultKeychain)
+	if login != nil {
+		auth = remote.WithAuth(login)
+	}
+	return []remote.Option{remote.WithContext(ctx), remote.WithTransport(httpsOnly{s.transport}), auth}
 }
 
 // pullFile downloads a manifest or blob from its registry and returns its digest. The location must
@@ -30,9 +36,9 @@ func (s *Store) registryOptions(ctx context.Context) []remote.Option {
 func (s *Store) pullFile(ctx context.Context, location string, to io.Writer) (string, error) {
 	parts := registryLocation.FindStringSubmatch(location)
 	reference := parts[1] + "@sha256:" + parts[3]
-	content, err := s.openInRegistry(ctx, reference, parts[2] == "manifests")
+	content, err := s.openWithLogin(ctx, reference, parts[2] == "manifests")
 	if err != nil {
-		return "", registryError(reference, err)
+		return "", err
 	}
 	defer content.Close()
 	hash := sha256.New()
@@ -42,19 +48,15 @@ func (s *Store) pullFile(ctx context.Context, location string, to io.Writer) (st
 	return hex.EncodeToString(hash.Sum(nil)), nil
 }
 
-func (s *Store) openInRegistry(ctx context.Context, reference string, manifest bool) (io.ReadCloser, error) {
-	digest, err := name.NewDigest(reference)
-	if err != nil {
-		return nil, err
-	}
+func openInRegistry(digest name.Digest, manifest bool, options []remote.Option) (io.ReadCloser, error) {
 	if manifest {
-		found, err := remote.Get(digest, s.registryOptions(ctx)...)
+		found, err := remote.Get(digest, options...)
 		if err != nil {
 			return nil, err
 		}
 		return io.NopCloser(bytes.NewReader(found.Manifest)), nil
 	}
-	blob, err := remote.Layer(digest, s.registryOptions(ctx)...)
+	blob, err := remote.Layer(digest, options...)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,8 @@
 //   - Downloads, including redirects, use HTTPS with verified certificates. They
 //     are hashed while they are written to a temporary file, and renamed into a
 //     content-addressed cache once verified.
+//   - Without a mirror, downloads use the credentials that the helm command has
+//     stored. A repository's password never follows a redirect to another host.
 //   - A file is hashed again only if its size, times or inode have changed, so a
 //     run without changes doesn't read hundreds of megabytes.
 //   - A process downloads each file once. Concurrent processes are safe, because
