@@ -10,6 +10,15 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
+// secretValues lists, by add-on, the values that must name a Secret. For each missing value, the
+// chart uses a publicly known credential, or generates one during rendering.
+var secretValues = map[string][]string{
+	"harbor": {
+		"existingSecretAdminPassword", "existingSecretSecretKey", "database.external.existingSecret", "jobservice.existingSecret",
+		"core.existingSecret", "core.existingXsrfSecret", "core.secretName", "registry.existingSecret", "registry.credentials.existingSecret",
+	},
+}
+
 // TestRecipes checks each add-on recipe in guides/addon-recipes.md. The recipe must be valid when
 // it is added to an inventory, and must state how thoroughly it was tested.
 func TestRecipes(t *testing.T) {
@@ -36,8 +45,21 @@ func TestRecipes(t *testing.T) {
 			if err := os.WriteFile(path, []byte(string(base)+blocks[0][1]), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if _, _, diags := inventory.Load(path, inventory.Options{HomeDir: t.TempDir()}); diags.HasErrors() {
-				t.Error(diags)
+			inv, _, diags := inventory.Load(path, inventory.Options{HomeDir: t.TempDir()})
+			if diags.HasErrors() {
+				t.Fatal(diags)
+			}
+			for _, a := range inv.Addons {
+				for _, name := range secretValues[a.Name] {
+					var value any = a.Values
+					for key := range strings.SplitSeq(name, ".") {
+						parent, _ := value.(map[string]any)
+						value = parent[key]
+					}
+					if secret, _ := value.(string); !strings.Contains(recipe, "\n| `"+secret+"` |") {
+						t.Errorf("the value %s does not name a Secret from the recipe's table", name)
+					}
+				}
 			}
 		})
 	}
