@@ -30,7 +30,7 @@ func (c *converter) containerd(n *node, r *nodeRuntime) {
 	flags := c.serviceFlags(n, "containerd", "config", "c")
 	defaults, _ := parseTOML([]byte(n.Output[ContainerdDefaults]))
 	file := cmp.Or(flags["config"], flags["c"], "/etc/containerd/config.toml")
-	config := c.containerdFiles(n, file, defaults["imports"])
+	config := c.containerdFiles(n, file)
 	defaults = toVersion3(defaults)
 
 	sandbox := at(imagesPlugin, "pinned_images", "sandbox")
@@ -65,7 +65,8 @@ func (c *converter) containerd(n *node, r *nodeRuntime) {
 }
 
 // containerdFiles merges a configuration file and its imports, in the format of version 3.
-func (c *converter) containerdFiles(n *node, main string, defaultImports any) leaves {
+// containerd follows only the imports that a file lists, not those of its default configuration.
+func (c *converter) containerdFiles(n *node, main string) leaves {
 	_, version := runtimeOf(n)
 	merged := leaves{}
 	for files, i := []string{main}, 0; i < len(files); i++ {
@@ -73,9 +74,6 @@ func (c *converter) containerdFiles(n *node, main string, defaultImports any) le
 		config, ok := parseTOML(content)
 		if !ok || !found && n.exists(files[i]) {
 			c.refuse(n, "Repair the file.", "%s is not a valid TOML file.", files[i])
-		}
-		if i == 0 && found && config["imports"] == nil {
-			config["imports"] = defaultImports
 		}
 		imports, _ := config["imports"].([]any)
 		delete(config, "imports")
