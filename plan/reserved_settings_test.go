@@ -114,6 +114,7 @@ func TestReservedSettingsCannotBeOverridden(t *testing.T) {
 		// The user may choose either driver, because the container runtime gets the same one.
 		"kubelet.cgroupDriver",
 		"kubelet.podPidsLimit", "kubelet.protectKernelDefaults", "kubelet.seccompDefault", "kubelet.tlsCipherSuites",
+		"runtime.imports",
 		"runtime.plugins.'io.containerd.cri.v1.runtime'.containerd.default_runtime_name",
 		"runtime.plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.runtime_type",
 		"runtime.plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.options.BinaryName",

@@ -221,6 +221,10 @@ func (c settingsCheck) planned(host, path string) string {
 		switch r := s.Resource.(type) {
 		case resource.File:
 			if r.Path == path {
+				if r.Import != nil {
+					facts, _ := c.Observed.Learnt(host)
+					r = r.On(facts)
+				}
 				return r.Content
 			}
 		case resource.StaticPod:

@@ -101,10 +101,19 @@ type File struct {
 	// Elsewhere holds variants of the file, by family of Linux distributions. A host of a listed
 	// family gets the variant instead of this file.
 	Elsewhere map[string]File
+	// Format is set for a configuration file that other programs rewrite. A file on the host that
+	// has the same settings then needs no change, whatever its layout and comments are.
+	Format Format
+	// Import is set if Content imports drop-ins although the inventory does not request that. A
+	// host may then get the content without the import.
+	Import *OptionalImport
 }
 
-// On returns the variant of the file for the host's distribution.
+// On returns the variant of the file for the host's distribution and drop-ins.
 func (f File) On(facts fact.Set) File {
+	if f.Import != nil && f.omitsImport(facts) {
+		f.Content, f.SHA256, f.Import = f.Import.Without, f.Import.WithoutSHA256, nil
+	}
 	if len(f.Elsewhere) == 0 {
 		return f
 	}
@@ -131,10 +140,20 @@ func (f File) Queries() []fact.Query {
 	for _, other := range f.Elsewhere {
 		queries = append(queries, other.Queries()...)
 	}
+	if f.Import != nil {
+		queries = append(queries, f.Import.DropIns.Query())
+	}
 	return queries
 }
 
-func (f File) InputDigest(facts fact.Set) (string, bool) { return f.On(facts).Digest(), true }
+// InputDigest returns the digest of the content. It ignores an optional import, so that a unit does
+// not restart when another program adds that import.
+func (f File) InputDigest(facts fact.Set) (string, bool) {
+	if f.Import != nil {
+		return f.Import.WithoutSHA256, true
+	}
+	return f.On(facts).Digest(), true
+}
 
 // Digest is the SHA-256 of the content, in lower-case hex.
 func (f File) Digest() string {
@@ -146,7 +165,14 @@ func (f File) Digest() string {
 
 func (f File) Diff(facts fact.Set) (Change, error) {
 	own := f.On(facts)
-	change, err := diffContent(facts, f.ID(), own.Path, own.Content, own.Digest(), own.Own(), own.Sensitive)
+	digest := own.Digest()
+	if found, _ := facts.File(own.Path); own.hasSettings(found) {
+		digest = found.SHA256
+	}
+	change, err := diffContent(facts, f.ID(), own.Path, own.Content, digest, own.Own(), own.Sensitive)
+	if err == nil {
+		change.Record.Files[own.Path] = own.Digest() // record the planned content, not another program's layout
+	}
 	if own.Path != f.Path && change.Changes() && err == nil {
 		change.Fields = slices.Insert(change.Fields, 0, Field{Name: "path", After: own.Path})
 	}

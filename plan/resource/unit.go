@@ -235,8 +235,12 @@ func (u Unit) compareProcess(change *Change, facts fact.Set, found fact.Unit, re
 
 // notAsStarted checks whether a process that started at the given time may have read a wrong
 // version of one of the input's files. It returns the reason for that suspicion, or "" if all files
-// are correct and older than the process.
+// are correct and older than the process. The age of a file does not matter if another program has
+// rewritten the file with the desired settings.
 func notAsStarted(input Input, facts fact.Set, began time.Time) (string, error) {
+	if rewritten(input, facts) {
+		return "", nil
+	}
 	record, _ := recorded(facts, input.ID())
 	for _, q := range input.Queries() {
 		if q.Kind != fact.KindFile {

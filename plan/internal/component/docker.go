@@ -69,7 +69,9 @@ func (c *Compiler) docker(h inventory.Host) model.StepID {
 		own["registry-mirrors"] = hub.Mirrors
 	}
 	settings := inventory.Merged(own, rt.Settings)
-	config := c.content(h.Name, layout.DockerConfig, formatJSON(settings))
+	config := NewFile(layout.DockerConfig, formatJSON(settings))
+	config.Format = resource.FormatJSON
+	config = c.shared(h.Name, config)
 	for _, registry := range rt.Registries {
 		if registry.CAFile != "" {
 			// No restart is needed: the daemon reads this file at every pull.

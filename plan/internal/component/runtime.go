@@ -90,7 +90,7 @@ func (c *Compiler) containerdInputs(h inventory.Host) []resource.Input {
 	inputs := []resource.Input{
 		c.artifact(h, layout.ReleaseContainerd),
 		c.artifact(h, layout.ReleaseRunc),
-		c.content(h.Name, layout.ContainerdConfig, c.merged(config, rt.Settings, MergedTOML)),
+		c.shared(h.Name, c.containerdConfig(config, rt.Settings)),
 		// The template needs to know whether the host is a node. Without a kubelet to set their OOM
 		// scores, containers would inherit containerd's score.
 		c.unitFile(h.Name, layout.ContainerdUnit, map[string]any{"Node": h.IsNode()}),
@@ -104,13 +104,28 @@ func (c *Compiler) containerdInputs(h inventory.Host) []resource.Input {
 	return inputs
 }
 
+// containerdConfig returns config.toml with the user's settings. The file imports the drop-ins,
+// unless the settings have their own list of imports. The import must be in the file: containerd
+// 2.2 and later print it as a default, but follow only the imports that a file lists.
+func (c *Compiler) containerdConfig(rendered []byte, settings map[string]any) resource.File {
+	f := NewFile(layout.ContainerdConfig, c.merged(rendered, settings, MergedTOML))
+	if _, listed := settings["imports"]; !listed {
+		optional := &resource.OptionalImport{DropIns: layout.ContainerdDropIns, Without: f.Content, WithoutSHA256: f.SHA256}
+		settings = inventory.Merged(settings, map[string]any{"imports": []any{optional.DropIns.Pattern()}})
+		f = NewFile(layout.ContainerdConfig, c.merged(rendered, settings, MergedTOML))
+		f.Import = optional
+	}
+	f.Format = resource.FormatTOML
+	return f
+}
+
 // containerdRegistry configures the mirrors and CA of a registry. containerd rereads these files at
 // every pull. See https://github.com/containerd/containerd/blob/main/docs/hosts.md
 func (c *Compiler) containerdRegistry(h inventory.Host, r *inventory.Registry) {
 	if len(r.Mirrors) == 0 && r.CAFile == "" {
 		return // the registry has only credentials, and the kubelet passes those to containerd
 	}
-	dir := "/etc/containerd/certs.d/" + r.Name
+	dir := layout.ContainerdRegistries + "/" + r.Name
 	caFile := ""
 	if r.CAFile != "" {
 		caFile = dir + "/ca.crt"

@@ -206,6 +206,13 @@ const (
 // ContainerdConfig is the path of containerd's configuration.
 const ContainerdConfig = "/etc/containerd/config.toml"
 
+// ContainerdDropIns is the directory in which other programs, such as nvidia-ctk, add to
+// containerd's configuration.
+const ContainerdDropIns = "/etc/containerd/conf.d"
+
+// ContainerdRegistries is the directory of containerd's mirrors and registry CAs.
+const ContainerdRegistries = "/etc/containerd/certs.d"
+
 // ProxyInput is the drop-in with the HTTP proxy settings. A change to this file restarts the
 // container runtime.
 const ProxyInput = "kinstall-proxy.conf"

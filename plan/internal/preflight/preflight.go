@@ -23,7 +23,7 @@ var checks = []Check{
 	ByInventory(checkDisk), ByInventory(CheckPorts), ByInventory(CheckNginxSite), ByInventory(CheckOwner), ByInventory(CheckRuntime), ByInventory(CheckKernel),
 	ByInventory(CheckOpenVSwitch), ByInventory(checkUDPPorts), CheckLink, ByInventory(CheckMTU), checkPath, ByInventory(checkDuplicate),
 	checkAddresses, checkOverrides, checkPackages,
-	ByInventory(checkCgroups),
+	ByInventory(checkCgroups), checkContainerdImport,
 }
 
 // ByInventory converts a function that takes the inventory, instead of the whole plan, to a Check.
@@ -56,6 +56,7 @@ func HostRisks(p *model.Index, observed model.Observed, unreachable map[string]e
 	for _, name := range p.Hosts() {
 		if host, ok := p.Host(name); ok && unreachable[name] == nil {
 			risks = append(risks, CheckConditions(p, host, observed.Hosts[name], true)...)
+			risks = append(risks, containerdRisks(p, host, observed.Hosts[name])...)
 		}
 	}
 	return append(risks, UntestedSystems(p, observed, unreachable)...)

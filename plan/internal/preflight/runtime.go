@@ -109,6 +109,9 @@ func dockerPackages() []string { return []string{"docker-ce", "docker.io"} }
 
 // RuntimeQueries returns the queries that only the runtime preflight checks need.
 func RuntimeQueries(inv *inventory.Inventory, host inventory.Host) []fact.Query {
+	if component.OnContainerd(inv, host) {
+		return []fact.Query{containerdDropIns.Query(), dropInSettingsQuery(inv, host.Runtime)}
+	}
 	if !component.OnDocker(inv, host) || inv.Runtime.Version == "" {
 		return nil
 	}
