@@ -25,6 +25,8 @@ const (
 func TestOperationsEtcdData(t *testing.T) {
 	partOf(t, "operations")
 	const host = "taishan"
+	// systemd refuses a sixth start within ten seconds, and reset-failed clears its counter.
+	const start = "systemctl reset-failed etcd && systemctl start etcd"
 	w := newWorld(t, "e2e-etcd-data", kubernetes("single")...)
 	var snapshot, hint string
 	// replaceData stops etcd and replaces its data with a copy of a directory that was saved
@@ -36,7 +38,7 @@ func TestOperationsEtcdData(t *testing.T) {
 	tell(t, []chapter{
 		{"a cluster with a snapshot", func(t *testing.T) {
 			w.apply(t)
-			w.ssh(t, host, "systemctl stop etcd; cp -a /var/lib/etcd/member /root/early; systemctl start etcd")
+			w.ssh(t, host, "systemctl stop etcd; cp -a /var/lib/etcd/member /root/early; "+start)
 			eventually(t, time.Minute, "the API accepts a write", func() string {
 				if r := w.kubectl(t, "create", "configmap", "precious"); r.code != 0 && !strings.Contains(r.stderr, "already exists") {
 					return r.String()
@@ -46,25 +48,25 @@ func TestOperationsEtcdData(t *testing.T) {
 			snapshot = w.ssh(t, host, etcdTestBackup+"; ls /var/lib/etcd-backups | tail -n 1")
 		}},
 		{"the data is moved aside", func(t *testing.T) {
-			if out := w.ssh(t, host, "systemctl stop etcd; mv /var/lib/etcd/member /var/lib/etcd/member.bak; systemctl start etcd; ls /var/lib/etcd"); out != "member.bak" {
+			if out := w.ssh(t, host, "systemctl stop etcd; mv /var/lib/etcd/member /var/lib/etcd/member.bak; "+start+"; ls /var/lib/etcd"); out != "member.bak" {
 				t.Errorf("etcd has started an empty cluster: the data directory has %q", out)
 			}
 			f := w.etcdFinding(t, status.Critical, "data is missing")
 			etcdSays(t, f.Hint, "member.bak", snapshot, host, "kinstall restore")
 			w.etcdApplyFails(t, "member.bak", "kinstall restore")
-			w.ssh(t, host, etcdCommand(t, f.Hint, "systemctl stop etcd")+" && systemctl start etcd")
+			w.ssh(t, host, etcdCommand(t, f.Hint, "systemctl stop etcd")+" && "+start)
 			w.ssh(t, host, etcdTestCtl+"get --keys-only /registry/configmaps/default/precious | grep precious")
 		}},
 		{"an empty cluster overtakes the snapshot", func(t *testing.T) {
 			kept := w.ssh(t, host, "ls /var/lib/etcd-backups")
-			w.ssh(t, host, "systemctl stop etcd; mv /var/lib/etcd/member /root/good; touch /run/kinstall-etcd-bootstrap; systemctl start etcd")
+			w.ssh(t, host, "systemctl stop etcd; mv /var/lib/etcd/member /root/good; touch /run/kinstall-etcd-bootstrap; "+start)
 			// Give the empty database a higher revision than the snapshot has. A restore with
 			// --bump-revision does this faster than many writes.
 			w.ssh(t, host, etcdTestCtl+`snapshot save /root/empty.db && systemctl stop etcd && . /etc/etcd/bootstrap.env &&
 etcdutl snapshot restore /root/empty.db --data-dir /root/empty --bump-revision 100000 --mark-compacted --name `+host+` \
 	--initial-cluster $ETCD_INITIAL_CLUSTER --initial-cluster-token $ETCD_INITIAL_CLUSTER_TOKEN --initial-advertise-peer-urls ${ETCD_INITIAL_CLUSTER#*=} && chown -R etcd: /root/empty`)
 			replaceData(t, "/root/empty/member")
-			w.ssh(t, host, "systemctl start etcd")
+			w.ssh(t, host, start)
 			etcdSays(t, w.etcdFinding(t, status.Critical, "emptied or rolled back").Hint, snapshot, "kinstall restore")
 			w.etcdApplyFails(t, "has lost data", "kinstall restore")
 			if got := w.ssh(t, host, "for i in 1 2 3 4 5 6; do "+etcdTestBackup+"; done; ls /var/lib/etcd-backups"); got != kept {
@@ -77,7 +79,7 @@ etcdutl snapshot restore /root/empty.db --data-dir /root/empty --bump-revision 1
 		}},
 		{"the database is damaged", func(t *testing.T) {
 			replaceData(t, "/root/good")
-			w.ssh(t, host, `db=/var/lib/etcd/member/snap/db; dd if=/dev/zero of=$db bs=4096 seek=2 count=$(($(stat -c %s $db) / 4096 - 2)) conv=notrunc status=none; systemctl start --no-block etcd`)
+			w.ssh(t, host, `db=/var/lib/etcd/member/snap/db; dd if=/dev/zero of=$db bs=4096 seek=2 count=$(($(stat -c %s $db) / 4096 - 2)) conv=notrunc status=none; `+start+" --no-block")
 			hint = w.etcdFinding(t, status.Critical, "panic").Hint
 			etcdSays(t, hint, snapshot, "kinstall restore")
 			etcdSays(t, w.etcdApplyFails(t, "panic", "kinstall restore"), "panic", "kinstall restore")
