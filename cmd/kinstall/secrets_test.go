@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kinstall/kinstall/internal/redact/canary"
+	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/render"
@@ -21,7 +21,7 @@ import (
 // logs. Package provision does the same for Kubernetes objects.
 func TestNoCanaryInAnyOutput(t *testing.T) {
 	for seed := range uint64(8) {
-		source, th := canary.New(seed), newTestHarness(t)
+		source, th := redact.NewCanaries(seed), newTestHarness(t)
 		quoted := source.Value() // a daemon quotes this value without its name
 		file := resource.File{Path: "/etc/app.conf", Content: source.File() + "token = " + quoted + "\n"}
 		command := resource.Command{Name: "login", Script: source.File()}
@@ -49,13 +49,13 @@ func TestNoCanaryInAnyOutput(t *testing.T) {
 		for _, line := range commands {
 			th.run(strings.Fields(line)...)
 			saved, err := os.ReadFile("saved")
-			if shown := th.out.String() + th.err.String(); th.out.String() == "" || err != nil || canary.In(shown+string(saved)) {
+			if shown := th.out.String() + th.err.String(); th.out.String() == "" || err != nil || redact.HasCanary(shown+string(saved)) {
 				t.Fatalf("seed %d: kinstall %s: %v\n%s\n%s", seed, line, err, shown, saved)
 			}
 		}
 
 		write(t, "lab.hcl", labInventory+fmt.Sprintf("etcd {\n  args = { %q = %q, v = [] }\n}\n", source.Name(), source.Value()))
-		if code := th.run("validate", "lab.hcl"); code != exitFailure || canary.In(th.err.String()) {
+		if code := th.run("validate", "lab.hcl"); code != exitFailure || redact.HasCanary(th.err.String()) {
 			t.Fatalf("seed %d: exit code %d:\n%s", seed, code, th.err.String())
 		}
 	}

@@ -3,17 +3,15 @@ package redact
 import (
 	"fmt"
 	"testing"
-
-	"github.com/kinstall/kinstall/internal/redact/canary"
 )
 
 func TestNoCanarySurvives(t *testing.T) {
 	var none Set
 	for seed := range uint64(300) {
-		source := canary.New(seed)
+		source := NewCanaries(seed)
 		check := func(input any, outputs ...any) {
 			t.Helper()
-			if shown := fmt.Sprint(outputs...); canary.In(shown) {
+			if shown := fmt.Sprint(outputs...); HasCanary(shown) {
 				t.Errorf("seed %d:\n%v\nis shown as\n%s", seed, input, shown)
 			}
 		}

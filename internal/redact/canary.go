@@ -1,6 +1,4 @@
-// Package canary generates texts and objects that contain a marked secret, for tests that search
-// kinstall's output for it.
-package canary
+package redact
 
 import (
 	"encoding/base64"
@@ -9,23 +7,24 @@ import (
 	"strings"
 )
 
-// mark is a part of every secret. Its length is a multiple of three, and it starts the secret, so
+// canaryMark is a part of every secret. Its length is a multiple of three, and it starts the secret, so
 // that it is also recognizable in base64.
-const mark = "CANARY"
+const canaryMark = "CANARY"
 
-// In reports whether a text contains a generated secret.
-func In(text string) bool {
-	return strings.Contains(text, mark) || strings.Contains(text, base64.StdEncoding.EncodeToString([]byte(mark)))
+// HasCanary reports whether a text contains a secret from Canaries.
+func HasCanary(text string) bool {
+	return strings.Contains(text, canaryMark) || strings.Contains(text, base64.StdEncoding.EncodeToString([]byte(canaryMark)))
 }
 
-// A Source generates the same sequence for the same seed.
-type Source struct{ random *rand.Rand }
+// Canaries generates texts and objects that contain a marked secret, for the tests that search
+// kinstall's output. It generates the same sequence for the same seed.
+type Canaries struct{ random *rand.Rand }
 
-// New returns a Source.
-func New(seed uint64) Source { return Source{rand.New(rand.NewPCG(seed, 0))} }
+// NewCanaries returns a generator.
+func NewCanaries(seed uint64) Canaries { return Canaries{rand.New(rand.NewPCG(seed, 0))} }
 
 var (
-	names = strings.Fields(`password db-password PGPASSWORD admin_pass passphrase token API_TOKEN bearerToken rfc2136-tsig-secret client_secret
+	canaryNames = strings.Fields(`password db-password PGPASSWORD admin_pass passphrase token API_TOKEN bearerToken rfc2136-tsig-secret client_secret
 		SECRET_KEY_BASE apiKey api-key AWS_SECRET_ACCESS_KEY licenseKey client-key-data auth credentials cookie-secret sentry.dsn requirepass`)
 	// In the following shapes, NAME is the name of a credential, and VALUE is its value.
 	lineShapes = []string{
@@ -44,25 +43,25 @@ var (
 )
 
 // Value returns a secret.
-func (s Source) Value() string {
-	return fmt.Sprintf("%s%dx%x", mark, s.random.IntN(10), s.random.Uint32())
+func (s Canaries) Value() string {
+	return fmt.Sprintf("%s%dx%x", canaryMark, s.random.IntN(10), s.random.Uint32())
 }
 
 // Name returns the name of a credential.
-func (s Source) Name() string { return names[s.random.IntN(len(names))] }
+func (s Canaries) Name() string { return canaryNames[s.random.IntN(len(canaryNames))] }
 
-func (s Source) fill(shapes ...string) string {
+func (s Canaries) fill(shapes ...string) string {
 	return strings.NewReplacer("NAME", s.Name(), "VALUE", s.Value()).Replace(shapes[s.random.IntN(len(shapes))])
 }
 
 // Line returns an argument, an error message or a line of a log.
-func (s Source) Line() string { return s.fill(lineShapes...) }
+func (s Canaries) Line() string { return s.fill(lineShapes...) }
 
 // File returns the content of a configuration file.
-func (s Source) File() string { return s.fill(fileShapes...) + s.Line() + "\n" }
+func (s Canaries) File() string { return s.fill(fileShapes...) + s.Line() + "\n" }
 
 // Objects returns a Deployment, a ConfigMap and a Secret with the given name.
-func (s Source) Objects(name string) []map[string]any {
+func (s Canaries) Objects(name string) []map[string]any {
 	type object = map[string]any
 	labels := object{"app": name}
 	container := object{
