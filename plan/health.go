@@ -105,7 +105,11 @@ func (j *healthJudge) webhooks() {
 		if w.Service != "" {
 			hint = "fix the pods behind the webhook's Service: " + describeService(w.Service)
 		}
-		j.report(Cluster, fmt.Sprintf("%s can't be created, for example in namespace %s: webhook %s of %s %s fails: %s", w.Resource, w.Namespace, w.Name, w.Kind, w.Configuration, w.Cause),
+		affected := w.Resource
+		if w.Labels != "" {
+			affected += " with the labels " + w.Labels
+		}
+		j.report(Cluster, fmt.Sprintf("%s can't be created, for example in namespace %s: webhook %s of %s %s fails: %s", affected, w.Namespace, w.Name, w.Kind, w.Configuration, w.Cause),
 			fmt.Sprintf("%s. To skip the webhook's checks until then, set failurePolicy to Ignore: `kubectl edit %s`", hint, object))
 	}
 }

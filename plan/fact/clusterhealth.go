@@ -47,6 +47,7 @@ type BrokenWebhook struct {
 	Name          string
 	Resource      string // the resource that cannot be created: "pods"
 	Namespace     string // one of the affected namespaces
+	Labels        string // the labels that an object needs to be affected, or ""
 	Service       string // "NAMESPACE/NAME"; empty if the webhook has a URL
 	Cause         string
 }

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/panics"
@@ -137,8 +138,13 @@ func (h *healthCheck) closedWebhooks(ctx context.Context) ([]closedWebhook, erro
 				if namespace == "" || !possible {
 					continue
 				}
+				if used, err := h.optedIn(ctx, blocked, w); err != nil {
+					return nil, err
+				} else if !used {
+					continue
+				}
 				found := closedWebhook{
-					BrokenWebhook: fact.BrokenWebhook{Kind: kind, Configuration: configuration.Name, Name: w.Name, Resource: blocked, Namespace: namespace},
+					BrokenWebhook: fact.BrokenWebhook{Kind: kind, Configuration: configuration.Name, Name: w.Name, Resource: blocked, Namespace: namespace, Labels: podLabels.String()},
 					service:       w.ClientConfig.Service, conditional: len(w.MatchConditions) > 0,
 				}
 				if found.service != nil {
@@ -152,6 +158,22 @@ func (h *healthCheck) closedWebhooks(ctx context.Context) ([]closedWebhook, erro
 		}
 	}
 	return all, nil
+}
+
+// optedIn reports whether a webhook affects anything in the namespaces that it selects. A webhook
+// that needs labels on the object, such as a sidecar injector, affects nothing until an object or
+// its namespace has opted in.
+func (h *healthCheck) optedIn(ctx context.Context, blocked string, w admissionv1.ValidatingWebhook) (bool, error) {
+	onObject, _ := matchingLabels(w.ObjectSelector)
+	onNamespace, _ := matchingLabels(w.NamespaceSelector)
+	if len(onObject) == 0 || len(onNamespace) > 0 {
+		return true, nil
+	}
+	where := podPath[slices.IndexFunc(podPath, func(r metav1.GroupResource) bool { return r.Resource == blocked })]
+	name, _, _ := strings.Cut(where.Resource, "/")
+	list, err := h.metadata.Resource(schema.GroupVersionResource{Group: where.Group, Version: "v1", Resource: name}).
+		List(ctx, metav1.ListOptions{LabelSelector: metav1.FormatLabelSelector(w.ObjectSelector), Limit: 1})
+	return err == nil && len(list.Items) > 0, err
 }
 
 // blockedResource returns the first resource in podPath whose creation is intercepted by a webhook
