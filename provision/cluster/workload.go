@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
@@ -64,6 +65,15 @@ func (c *Client) readiness(ctx context.Context, live *unstructured.Unstructured)
 			return result, nil
 		}
 	}
+	if result.Trouble == "" && (!job || len(list.Items) > 0) {
+		return result, nil
+	}
+	if failed, refused := c.refusedPods(ctx, live); refused != nil {
+		temporary := len(list.Items) > 0 && strings.Contains(failed, "exceeded quota") // a pod that ends may free the quota
+		return fact.Workload{Trouble: "its pods can't be created: " + failed, Hopeless: isDenial(refused) && !temporary}, nil
+	} else if failed != "" && result.Trouble != "" {
+		result.Trouble += "; the last attempt to create a pod failed: " + failed
+	}
 	if result.Trouble == "" {
 		return result, nil
 	}
@@ -72,6 +82,39 @@ func (c *Client) readiness(ctx context.Context, live *unstructured.Unstructured)
 		result.Trouble += "; " + pods[i].Name + " " + pods[i].Trouble
 	}
 	return result, err
+}
+
+// refusedPods returns the last failure of a workload's controller to create a pod, and the result of
+// creating such a pod in a dry run. The dry run shows whether the failure still applies, because a
+// controller may not try again for many minutes.
+func (c *Client) refusedPods(ctx context.Context, live *unstructured.Unstructured) (failed string, refused error) {
+	var workload struct {
+		Spec struct {
+			Template             corev1.PodTemplateSpec         `json:"template"`
+			VolumeClaimTemplates []corev1.PersistentVolumeClaim `json:"volumeClaimTemplates"`
+		} `json:"spec"`
+		Status struct {
+			Conditions []metav1.Condition `json:"conditions"`
+		} `json:"status"`
+	}
+	_ = runtime.DefaultUnstructuredConverter.FromUnstructured(live.Object, &workload) // can't fail, because the API server has validated it
+	if condition := meta.FindStatusCondition(workload.Status.Conditions, "ReplicaFailure"); condition != nil && condition.Status == metav1.ConditionTrue {
+		failed = condition.Message
+	} else if events, err := c.events.Events(live.GetNamespace()).List(ctx, metav1.ListOptions{
+		FieldSelector: "reason=FailedCreate,involvedObject.uid=" + string(live.GetUID()),
+	}); err == nil && len(events.Items) > 0 {
+		failed = events.Items[len(events.Items)-1].Message
+	}
+	if failed == "" {
+		return "", nil
+	}
+	pod := &corev1.Pod{ObjectMeta: workload.Spec.Template.ObjectMeta, Spec: workload.Spec.Template.Spec}
+	pod.Name, pod.GenerateName, pod.Namespace = "", live.GetName()+"-", ""
+	for _, claim := range workload.Spec.VolumeClaimTemplates {
+		pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{Name: claim.Name, VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim.Name}}})
+	}
+	_, refused = c.pods.Pods(live.GetNamespace()).Create(ctx, pod, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+	return failed, refused
 }
 
 // neverStarts returns the reason why a pod will never start unless its pod template changes, such
