@@ -36,6 +36,9 @@ func TestAddonsHelm(t *testing.T) {
 		{"a failed hook fails the apply, and runs again", failedHook},
 		{"a Job that removes itself does not fail the apply", selfDeletingJob},
 		{"an add-on that is never ready holds up nothing else", neverReady},
+		{"a refused pod fails the apply with the controller's message", refusedPods},
+		{"the plan names the claims that a scale-down deletes", scaledClaims},
+		{"-yes undoes neither a later apply nor a helm upgrade", helmUpgrade},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			defer w.setAddons(t)

@@ -8,6 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -16,7 +17,7 @@ type addonJudge struct {
 	*Delta
 	blocked  map[string]HealthFinding
 	changed  map[string]bool      // add-ons that have a change
-	expanded map[resource.ID]bool // the IDs of the objects that belong to Helm releases
+	expanded map[resource.ID]bool // the IDs of the steps that Diff adds: the objects of Helm releases, and the add-ons' records
 	// The field "removed" holds one deletion step for each object that a Helm release no longer
 	// contains.
 	removed []Item
@@ -26,17 +27,21 @@ type addonJudge struct {
 	// rendered again during apply, and may then produce more objects of the API group than the plan
 	// shows.
 	uncertain map[string]string
+	// The field "postponed" holds the add-ons that have a postponed deletion.
+	postponed map[string]bool
 }
 
 // judgeAddons adds a step for each object of each Helm release to the delta. It also finds the
 // add-ons that can't be applied.
 func (d *Delta) judgeAddons() *addonJudge {
-	j := &addonJudge{Delta: d, blocked: map[string]HealthFinding{}, changed: map[string]bool{}, expanded: map[resource.ID]bool{}, uncertain: map[string]string{}}
+	j := &addonJudge{Delta: d, blocked: map[string]HealthFinding{}, changed: map[string]bool{}, expanded: map[resource.ID]bool{}, uncertain: map[string]string{}, postponed: map[string]bool{}}
+	j.addRecords()
+	leftAlone := j.leaveAlone()
 	d.objects = map[StepID]fact.Object{}
 	owners := map[component.ObjectIdentity]string{}
 	existing := map[StepID]string{} // maps the step of each namespace that already exists to the add-on that defines the namespace
 	for _, item := range d.Items {
-		if o, ok := item.Step.Resource.(resource.Object); ok {
+		if o, ok := item.Step.Resource.(resource.Object); ok && !leftAlone[item.Step] {
 			found, err := d.Observed.Cluster.Object(o.ID().Name())
 			if owners[component.Identify(o, found.ClusterScoped)] = o.Owner; o.IfOwned {
 				delete(owners, component.Identify(o, found.ClusterScoped))
@@ -57,7 +62,7 @@ func (d *Delta) judgeAddons() *addonJudge {
 	}
 	for i := 0; i < len(d.Items); i++ {
 		item := d.Items[i]
-		if _, ok := item.Step.Resource.(resource.Release); ok {
+		if _, ok := item.Step.Resource.(resource.Release); ok && !leftAlone[item.Step] {
 			before, after := j.expand(item, d.Items[:i], owners)
 			d.Items = slices.Insert(slices.Insert(d.Items, i+1, after...), i, before...)
 			j.noteChanges(slices.Concat(before, after)...)
@@ -65,6 +70,7 @@ func (d *Delta) judgeAddons() *addonJudge {
 		}
 		j.noteChanges(item)
 	}
+	j.announceHandovers()
 	return j
 }
 
@@ -109,6 +115,7 @@ func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.Obje
 	release, _ := item.Step.Resource.(resource.Release)
 	found, err := j.Observed.Cluster.Release(release.ID().Name())
 	start := item.Step.After
+	addon := j.Plan.Inventory.Addons[slices.IndexFunc(j.Plan.Inventory.Addons, func(a *inventory.Addon) bool { return a.Name == release.Name })]
 	deferred := j.deferRelease(item, found, earlier)
 	switch {
 	case (err != nil || found.Preview || found.Failed != "") && len(found.Objects) == 0:
@@ -120,6 +127,9 @@ func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.Obje
 			}
 		}
 	}
+	if found.Running {
+		j.block(release.Name, runningOperation(found), fmt.Sprintf("apply again when it has ended. If it was killed, end it with `helm rollback %[1]s -n %[2]s` or `helm uninstall %[1]s -n %[2]s`, or wait for an hour", release.Name, release.Namespace))
+	}
 	if found.Failed != "" && !deferred {
 		j.block(release.Name, fmt.Sprintf("its chart can't be rendered for this cluster: %s (%s)", found.Failed, release.Place),
 			"correct the values, or list the add-on that the chart needs in `after`")
@@ -127,6 +137,7 @@ func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.Obje
 	add := func(o fact.ReleaseObject, r resource.Object, after []StepID) Item {
 		r.APIVersion, r.Kind, r.Namespace, r.Name, r.Manifest, r.YAML = o.APIVersion, o.Kind, o.Namespace, o.Name, o.Manifest, o.YAML
 		r.Addon, r.Owner, r.Place, r.Conditional = true, release.Name, release.Place, true
+		r.Once, r.Ignore = release.Once, addon.IgnoredFields(o.Kind, o.Name)
 		change, _ := r.Compare(o.Found) // Compare returns no error if r.Conditional is set
 		added := Item{Step: &Step{Host: Cluster, Resource: r, After: after, Block: model.BlockAddon}, Change: &change}
 		if o.Found != nil {
@@ -143,10 +154,19 @@ func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.Obje
 		}
 		return owner, taken
 	}
+	var outdated []string
 	for _, o := range found.CRDs {
 		if _, taken := claim(o); !taken { // as in Helm, the first definition wins
-			crds = append(crds, add(o, resource.Object{IfOwned: true}, start))
+			crds = append(crds, add(o, resource.Object{IfOwned: true, IfMissing: release.IfMissing}, start))
+			if o.Found != nil && !o.Found.Managed && len(o.Found.Differences) > 0 {
+				outdated = append(outdated, o.Name)
+			}
 		}
+	}
+	if len(outdated) > 0 {
+		j.Risks = append(j.Risks, Problem{Host: Cluster,
+			Summary: fmt.Sprintf("add-on %s: these CRDs differ from the chart's, and are not updated because kinstall did not create them: %s", release.Name, strings.Join(outdated, ", ")),
+			Hint:    "to update them now and in later applies: `helm show crds CHART | kubectl apply --server-side --force-conflicts --field-manager kinstall -f -`"})
 	}
 	item.Step.After = model.SortedIDs(slices.Concat(item.Step.After, model.StepsOf(crds, anyItem)))
 	byHelm := item.Change.Changes()
@@ -171,13 +191,17 @@ func (j *addonJudge) expand(item Item, earlier []Item, owners map[component.Obje
 		}
 	}
 	for _, name := range found.Removed {
-		j.removed = append(j.removed, removedFrom(item, name))
+		j.removed = append(j.removed, removedFrom(item, release.Name, name))
 	}
 	for _, added := range slices.Concat(crds, objects) {
 		j.expanded[added.Step.Resource.ID()] = true
 	}
 	j.extendGate(release.Name, slices.Concat(crds, objects))
 	return crds, objects
+}
+
+func runningOperation(found fact.Release) string {
+	return fmt.Sprintf("another Helm operation may be running: revision %d has the status %s", found.Revision, found.Status)
 }
 
 func anyItem(Item) bool { return true }
@@ -211,7 +235,7 @@ func (j *addonJudge) deferRelease(item Item, found fact.Release, earlier []Item)
 		}
 	}
 	if found.Action == fact.Install && found.Revision == 0 || found.Failed != "" {
-		for _, name := range j.afterOf(release.Name) {
+		for _, name := range component.AddonsBefore(j.Plan.Inventory, release.Name) {
 			if j.changed[name] {
 				cause = "the chart is rendered when add-on " + name + " is ready"
 			}
@@ -228,18 +252,6 @@ func (j *addonJudge) deferRelease(item Item, found fact.Release, earlier []Item)
 		item.Change.Action, item.Change.Reasons = resource.Deferred, []resource.Reason{{Cause: resource.Unknown, Text: cause}}
 	}
 	return cause != ""
-}
-
-// afterOf returns the names of the add-ons that an add-on depends on, directly or indirectly. The
-// dependencies come from the `after` attribute of each add-on.
-func (j *addonJudge) afterOf(addon string) []string {
-	names := []string{addon}
-	for _, a := range slices.Backward(j.Plan.Inventory.Addons) { // `after` can name only earlier add-ons
-		if slices.Contains(names, a.Name) {
-			names = append(names, a.After...)
-		}
-	}
-	return names[1:]
 }
 
 // extendGate makes an add-on's health check wait for the given objects of the add-on's Helm

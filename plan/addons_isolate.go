@@ -19,9 +19,10 @@ func (j *addonJudge) findBroken() {
 	unready := map[string]bool{}
 	for _, item := range j.Items {
 		o, ok := item.Step.Resource.(resource.Object)
-		if !ok || !o.Addon {
+		if !ok || !o.Addon || o.IfMissing && !item.Change.Changes() {
 			continue
 		}
+		j.reportTerminating(o, j.objects[item.Step.ID()].Finalizers)
 		if found, err := j.Observed.Cluster.Workload(o.ID().Name()); err == nil && found.Trouble != "" && !item.Change.Changes() {
 			unready[o.Owner] = true
 			j.Health = append(j.Health, HealthFinding{Host: Cluster, Summary: o.Title() + ": " + found.Trouble,
@@ -32,7 +33,7 @@ func (j *addonJudge) findBroken() {
 		}
 	}
 	for _, a := range j.Plan.Inventory.Addons {
-		for _, name := range j.afterOf(a.Name) {
+		for _, name := range component.AddonsBefore(j.Plan.Inventory, a.Name) {
 			if !j.changed[a.Name] || !unready[name] || j.changed[name] {
 				continue
 			}
@@ -128,7 +129,7 @@ func (j *addonJudge) dropBlocked() {
 		for _, item := range j.Items {
 			id, addon := item.Step.ID(), AddonOf(item.Step.Resource)
 			_, orphan := item.Step.Resource.(resource.Orphan)
-			orphan = orphan && (id.Kind() == resource.KindObject || id.Kind() == resource.KindRelease || id.Kind() == resource.KindPolicyRules)
+			orphan = orphan && (id.Kind() == resource.KindObject || id.Kind() == resource.KindRelease || id.Kind() == resource.KindAddon || id.Kind() == resource.KindPolicyRules)
 			if dropped[id] != "" || addon == "" && !orphan && item.Step.User == nil {
 				continue
 			}

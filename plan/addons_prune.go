@@ -14,8 +14,8 @@ import (
 // removedFrom returns the step that deletes an object which a Helm release no longer contains.
 // Normally Helm itself deletes the object. The step exists to show the deletion in the plan, and to
 // delete the object if Helm did not.
-func removedFrom(release Item, name string) Item {
-	orphan := resource.Orphan{Was: resource.NewID(resource.KindObject, name), Record: resource.Object{Addon: true}.Remembered()}
+func removedFrom(release Item, addon, name string) Item {
+	orphan := resource.Orphan{Was: resource.NewID(resource.KindObject, name), Record: resource.Object{Addon: true, Owner: addon}.Remembered()}
 	change, _ := orphan.Diff(fact.Set{}) // never fails
 	return Item{Step: &Step{Host: Cluster, Resource: orphan, After: []StepID{release.Step.ID()}}, Change: &change}
 }
@@ -76,12 +76,22 @@ func (j *addonJudge) prune(orphans []Item) (others []Item) {
 			seen[item.Step.ID()] = true
 		}
 	}
-	var objects, pruned []Item
+	var objects, pruned, records []Item
+	keepsImage := j.keepsImage()
 	for _, item := range orphans {
-		switch item.Step.ID().Kind() {
-		case resource.KindObject:
+		orphan, _ := item.Step.Resource.(resource.Orphan)
+		switch kind := orphan.Was.Kind(); {
+		case kind == resource.KindAddon:
+			records = append(records, item)
+		case kind == resource.KindImage && keepsImage(orphan.Was.Name()):
+			*item.Change = resource.Change{Action: resource.NoOp}
+			others = append(others, item)
+		case j.handedOver(orphan):
+			*item.Change = resource.Change{Action: resource.NoOp}
+			pruned, seen[item.Step.ID()] = append(pruned, item), true
+		case kind == resource.KindObject:
 			objects = append(objects, item)
-		case resource.KindRelease:
+		case kind == resource.KindRelease:
 			if j.uninstall(item, wanted) {
 				pruned = append(pruned, item)
 			}
@@ -108,16 +118,18 @@ func (j *addonJudge) prune(orphans []Item) (others []Item) {
 			others = append(others, item)
 			continue
 		case claimant != "":
-			j.postponeDeletion(orphan.Was, "the chart of add-on "+claimant+" is not rendered yet, and may contain it")
+			j.postponeDeletion(orphan, "the chart of add-on "+claimant+" is not rendered yet, and may contain it")
 			continue
 		case live.Keep || orphan.Stays():
 			item.Change.Action, item.Change.Reasons = resource.NoOp, nil
 			j.Risks = append(j.Risks, retainedObjectWarning(orphan.Was))
 		default:
 			item.Change.Evidence = live.UID
+			j.reportTerminating(o, live.Finalizers)
 		}
 		pruned = append(pruned, item)
 	}
+	pruned = j.orderDeletions(pruned, records)
 	// A deletion waits for the API servers and for the health check of its own add-on, so that the
 	// add-on's new objects are ready first. It does not wait for other add-ons.
 	servers := model.APIServerGates(j.Items)
@@ -130,7 +142,15 @@ func (j *addonJudge) prune(orphans []Item) (others []Item) {
 		item.Step.After = model.SortedIDs(after)
 	}
 	j.Items = append(j.Items, pruned...)
+	j.checkRemovedNames()
 	return others
+}
+
+func (j *addonJudge) reportTerminating(o resource.Object, finalizers string) {
+	if finalizers != "" {
+		j.Health = append(j.Health, HealthFinding{Host: Cluster, Summary: fmt.Sprintf("%s is Terminating, and waits for the finalizers %s", o.Title(), finalizers),
+			Hint: "check the controller that owns each finalizer. To skip its cleanup: `" + kubectl("patch", o) + ` --type merge -p '{"metadata":{"finalizers":null}}'` + "`"})
+	}
 }
 
 // isPolicyController reports whether an orphan is an object of kube-router, the network policy
@@ -143,7 +163,9 @@ func isPolicyController(orphan resource.Orphan) bool {
 	return orphan.Record.Addon == component.PolicyAddon || orphan.Record.Addon == "" && o.Name == "kube-router"
 }
 
-func (j *addonJudge) postponeDeletion(id resource.ID, why string) {
+func (j *addonJudge) postponeDeletion(orphan resource.Orphan, why string) {
+	id := orphan.Was
+	j.postponed[orphan.Record.Addon] = true
 	j.Risks = append(j.Risks, Problem{Host: Cluster, Summary: fmt.Sprintf("%s %s was removed from the inventory, but this apply does not delete it: %s", id.Kind(), id.Name(), why)})
 }
 
@@ -151,15 +173,17 @@ func (j *addonJudge) postponeDeletion(id resource.ID, why string) {
 // will run. It returns false if the uninstall is postponed. The item must then be left out of the
 // delta.
 func (j *addonJudge) uninstall(item Item, wanted wantedObjects) bool {
-	id := item.Step.Resource.ID()
-	found, err := j.Observed.Cluster.Release(id.Name())
+	orphan, _ := item.Step.Resource.(resource.Orphan)
+	found, err := j.Observed.Cluster.Release(orphan.Was.Name())
 	switch {
 	case err != nil:
-		j.postponeDeletion(id, "the API server does not answer")
+		j.postponeDeletion(orphan, "the API server does not answer")
 	case found.Failed != "":
-		j.postponeDeletion(id, found.Failed)
+		j.postponeDeletion(orphan, found.Failed)
+	case found.Running:
+		j.postponeDeletion(orphan, runningOperation(found))
 	case j.unrendered != "":
-		j.postponeDeletion(id, "the chart of add-on "+j.unrendered+" is not rendered yet, and may contain its objects")
+		j.postponeDeletion(orphan, "the chart of add-on "+j.unrendered+" is not rendered yet, and may contain its objects")
 	case found.Action == "": // the release is already uninstalled
 		*item.Change = resource.Change{Action: resource.NoOp}
 		return true
@@ -167,7 +191,7 @@ func (j *addonJudge) uninstall(item Item, wanted wantedObjects) bool {
 		item.Change.Fields, item.Change.Evidence = resource.HookFields(found.Hooks), fmt.Sprintf("revision %d", found.Revision)
 		moved := found.Moved
 		for _, name := range found.Removed {
-			removal := removedFrom(item, name)
+			removal := removedFrom(item, orphan.Record.Addon, name)
 			o, _ := resource.ParseObjectID(removal.Step.Resource.ID())
 			j.removed = append(j.removed, removal)
 			if step := j.wantedBy(wanted, o.ID()); step != "" && o.Kind != "Namespace" {

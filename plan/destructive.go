@@ -46,6 +46,8 @@ func (d *Delta) Destructive() []DestructiveChange {
 		d.resetHosts(),
 		d.replacedEtcdData(),
 		d.deletedObjects(),
+		d.deletedByKubernetes(),
+		d.revertedAddons(),
 		d.evictedEmptyDirs(),
 		d.shortenedRetention(),
 		destructiveFor(d.LayerRepairs(), ImpactDataLoss, "the repair of image layers on %s discards the writable layers of the containers that use them", "copy the files that you need from these containers first, with `kubectl cp`; volumes are kept"),
@@ -84,13 +86,13 @@ func firstNames(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// destructiveFor returns one DestructiveChange. Its summary is the format string with the list of
+// destructiveFor returns one DestructiveChange. Its summary is the format string with all
 // subjects, such as host names, in place of %s. It returns nil if there are no subjects.
 func destructiveFor(subjects []string, impact Impact, format, hint string) []DestructiveChange {
 	if len(subjects) == 0 {
 		return nil
 	}
-	return []DestructiveChange{{impact, fmt.Sprintf(format, firstNames(subjects)), hint}}
+	return []DestructiveChange{{impact, fmt.Sprintf(format, strings.Join(subjects, ", ")), hint}}
 }
 
 func (d *Delta) disruptiveSettings() []DestructiveChange {
@@ -138,45 +140,7 @@ func (d *Delta) replacedEtcdData() []DestructiveChange {
 	}
 	return append(all,
 		DestructiveChange{ImpactDataLoss, fmt.Sprintf("the restore discards everything that was written after the snapshot (%s)", snapshot), "`kinstall restore -undo` returns to the data that etcd has now"},
-		DestructiveChange{ImpactAPIOutage, fmt.Sprintf("the API is unavailable while etcd is restored on %s", firstNames(restored)), ""})
-}
-
-func (d *Delta) deletedObjects() []DestructiveChange {
-	var data, accounts, hooks, secrets []string
-	for item, orphan := range changesOfType[resource.Orphan](d) {
-		switch o, isObject := resource.ParseObjectID(orphan.Was); {
-		case orphan.Was.Kind() == resource.KindRelease && len(item.Change.Fields) > 0:
-			hooks = append(hooks, orphan.Was.Name())
-		case !isObject:
-		case holdsData(o.Group(), o.Kind, o.Name):
-			data = append(data, o.Title())
-		case o.Kind == "ServiceAccount" && orphan.OfAddon():
-			accounts = append(accounts, o.Title())
-		}
-	}
-	for item, o := range changesOfType[resource.Object](d) {
-		if slices.Contains(d.regenerated, item.Step.ID()) {
-			secrets = append(secrets, o.Title())
-		}
-	}
-	return slices.Concat(
-		destructiveFor(data, ImpactDataLoss, "objects that may hold data are deleted: %s", "to keep them, put their manifests back into the add-on"),
-		destructiveFor(hooks, ImpactDataLoss, "the delete hooks of these releases run, and may delete data: %s", "`helm get hooks NAME -n NAMESPACE` shows what they do"),
-		destructiveFor(accounts, ImpactCredentials, "the tokens of deleted service accounts stop working: %s", ""),
-		destructiveFor(secrets, ImpactCredentials, "the chart generates new values for %s", "to keep the current ones, set them in the add-on's values"))
-}
-
-// holdsData reports whether deleting a Kubernetes object can lose data that applying its manifest
-// again would not bring back. Every custom resource counts, because its controller may react to the
-// deletion by deleting a database.
-func holdsData(group, kind, name string) bool {
-	switch kind {
-	case "Namespace", "CustomResourceDefinition", "PersistentVolume", "PersistentVolumeClaim", "StatefulSet", "VolumeSnapshot", "VolumeSnapshotContent":
-		return true
-	case "Secret":
-		return !strings.HasPrefix(name, "sh.helm.release.")
-	}
-	return strings.Contains(group, ".") && !strings.HasSuffix(group, ".k8s.io")
+		DestructiveChange{ImpactAPIOutage, fmt.Sprintf("the API is unavailable while etcd is restored on %s", strings.Join(restored, ", ")), ""})
 }
 
 func (d *Delta) evictedEmptyDirs() []DestructiveChange {
@@ -199,7 +163,7 @@ func (d *Delta) evictedEmptyDirs() []DestructiveChange {
 	if len(pods) == 0 {
 		return nil
 	}
-	return []DestructiveChange{{ImpactDataLoss, fmt.Sprintf("draining %s deletes the emptyDir volumes of %s", firstNames(nodes), firstNames(pods)), "copy the data that you need first, with `kubectl cp`"}}
+	return []DestructiveChange{{ImpactDataLoss, fmt.Sprintf("draining %s deletes the emptyDir volumes of %s", strings.Join(nodes, ", "), strings.Join(pods, ", ")), "copy the data that you need first, with `kubectl cp`"}}
 }
 
 // drainedNode returns the node that an item drains, or "".

@@ -91,6 +91,7 @@ func (p *Plan) Diff(observed Observed) *Delta {
 	// Order the changes, and group them into rolling updates.
 	delta.reorder(func(g *order.Graph) { g.Arrange(networkOrphans, otherOrphans) })
 	addons.dropBlocked()
+	addons.reportContested()
 	delta.adjustKubeletRollouts()
 	delta.replaceAPIServersWithKubelets()
 	delta.Turns = delta.turns()
@@ -122,8 +123,8 @@ func (p *Plan) newDelta(observed Observed, shared fact.State) *Delta {
 // lists and that the plan no longer has. The first result holds the orphans that carry pod traffic,
 // and the second result holds the rest.
 //
-// The parameter "expanded" lists the objects of Helm releases. They are not orphans, although the
-// plan has no steps for them.
+// The parameter "expanded" lists the resources whose steps Diff has added, such as the objects of Helm
+// releases. They are not orphans, although the plan has no steps for them.
 func (d *Delta) findOrphans(shared fact.State, expanded map[resource.ID]bool) (network, other []Item) {
 	p, observed := d.Plan, d.Observed
 	wanted := map[resource.ID]bool{} // reused for each host

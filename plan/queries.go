@@ -65,7 +65,8 @@ func (p *Plan) AddonQueries(observed Observed) []fact.Query {
 	shared, wanted := p.index().ClusterState(observed), map[resource.ID]bool{}
 	for _, s := range p.index().ByHost[Cluster] {
 		id := s.Resource.ID()
-		if wanted[id] = true; id.Kind() == resource.KindRelease {
+		wanted[id] = true
+		if r, ok := s.Resource.(resource.Release); ok && (!r.Once || p.handoverStage(observed, r.Name) != resource.HandedOver) {
 			record, _ := p.clusterRecord(observed, id)
 			queries = append(queries, fact.Query{Kind: fact.KindRelease, Name: id.Name(), WantSHA256: record.Content})
 		}

@@ -21,6 +21,14 @@ import (
 func (e *Executor) claimAddons() {
 	for _, item := range e.delta.Items {
 		record, id := item.Change.Record, item.Step.Resource.ID()
+		if id.Kind() == resource.KindAddon {
+			if record.Content = resource.Installing; item.Change.Action == resource.Create {
+				for _, m := range e.claimHosts() {
+					m.State.Put(id, record)
+				}
+			}
+			continue
+		}
 		if orphan, ok := item.Step.Resource.(resource.Orphan); ok && orphan.OfAddon() {
 			record = orphan.Record // an object that was dropped from a Helm release has no state record of its own yet
 		}
@@ -69,6 +77,11 @@ func (e *Executor) writeClaims(ctx context.Context) error {
 // addonTimeout returns the add-on's scaled timeout, or -step-timeout if that is shorter.
 func (e *Executor) addonTimeout(addon string) time.Duration {
 	limit := gateTimeout
+	for _, item := range e.delta.Items {
+		if removed, ok := item.Step.Resource.(resource.Orphan); ok && removed.Was == (resource.Addon{Name: addon}).ID() {
+			limit = cmp.Or(removed.Record.Timeout, limit)
+		}
+	}
 	for _, a := range e.Fleet.Inventory.Addons {
 		if a.Name == addon {
 			limit = cmp.Or(a.Timeout, limit)
@@ -85,7 +98,8 @@ func (t *task) changeAddon(ctx context.Context, change func(context.Context) err
 	if err := t.executor.writeClaims(ctx); err != nil {
 		return err
 	}
-	limit := t.executor.addonTimeout(plan.AddonOf(t.item.Step.Resource))
+	removed, _ := t.item.Step.Resource.(resource.Orphan)
+	limit := t.executor.addonTimeout(cmp.Or(removed.Record.Addon, plan.AddonOf(t.item.Step.Resource)))
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s (the add-on's timeout, cluster.timeout_factor)", limit))
 	defer cancel()
 	return stale(t.executor.untilStopped(ctx, change))

@@ -73,7 +73,8 @@ var appliers = byKind(
 	apply(applyDrain),
 	apply(applyRewrite),
 	apply(applyWorkloadRestart),
-	// This resource exists only as a record in the state file.
+	// These resources exist only as records in the state file.
+	apply(applyNothing[resource.Addon]),
 	apply(applyNothing[resource.Host]),
 )
 

@@ -1,8 +1,12 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
@@ -20,7 +24,16 @@ func applyObject(ctx context.Context, t *task, o resource.Object) (fact.Record, 
 		return fact.Record{}, err
 	}
 	if o.Addon {
-		return t.item.Change.Record, t.changeAddon(ctx, func(ctx context.Context) error { return client.ApplyObject(ctx, o, t.seen()) })
+		return t.item.Change.Record, t.changeAddon(ctx, func(ctx context.Context) error {
+			if t.item.Change.Action == resource.Deferred && !o.IfMissing && (o.Kind == "StatefulSet" || o.Kind == "PersistentVolume") {
+				facts, err := client.Observe(ctx, o.Queries())
+				found, _ := facts.Object(o.ID().Name())
+				if err = cmp.Or(err, t.executor.checkAnnounced(found.Deletes)); err != nil {
+					return err
+				}
+			}
+			return client.ApplyObject(ctx, o, t.seen())
+		})
 	}
 	ctx, cancel := t.executor.Fleet.WithTimeout(ctx, gateTimeout)
 	defer cancel()
@@ -38,6 +51,16 @@ func applyObject(ctx context.Context, t *task, o resource.Object) (fact.Record, 
 		return t.item.Change.Record, stale(err)
 	}
 	return t.item.Change.Record, stale(client.ApplyObject(ctx, o, t.seen()))
+}
+
+// checkAnnounced returns an error if a deferred step would delete data that the plan did not name.
+func (e *Executor) checkAnnounced(data []string) error {
+	for _, name := range data {
+		if !slices.ContainsFunc(e.destructive, func(c plan.DestructiveChange) bool { return strings.Contains(c.Summary+",", name+",") }) {
+			return fmt.Errorf("this would delete %s, which the plan did not show: %w", name, cluster.ErrMoved)
+		}
+	}
+	return nil
 }
 
 // The method seen returns the state that the step's Kubernetes object had at plan time. It returns
@@ -71,12 +94,21 @@ func removeObject(ctx context.Context, t *task, o resource.Orphan) error {
 	if err != nil {
 		return err
 	}
+	live, _ := t.facts().LiveObject(o.Was.Name())
+	remove := func(ctx context.Context) error {
+		return stale(client.DeleteUnwanted(ctx, o.Was, live.UID, t.executor.wantedObjects()))
+	}
+	if o.OfAddon() {
+		return t.changeAddon(ctx, func(ctx context.Context) error {
+			if err := remove(ctx); err != nil {
+				return err
+			}
+			return client.AwaitDeletion(ctx, o.Was, t.report)
+		})
+	}
 	ctx, cancel := t.executor.Fleet.WithTimeout(ctx, gateTimeout)
 	defer cancel()
-	live, _ := t.facts().LiveObject(o.Was.Name())
-	return t.executor.untilStopped(ctx, func(ctx context.Context) error {
-		return stale(client.DeleteUnwanted(ctx, o.Was, live.UID, t.executor.wantedObjects()))
-	})
+	return t.executor.untilStopped(ctx, remove)
 }
 
 // wantedObjects returns the IDs of all Kubernetes objects that should exist: the objects in the

@@ -3,6 +3,8 @@ package provision
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/kinstall/kinstall/plan"
@@ -37,7 +39,7 @@ func applyRelease(ctx context.Context, t *task, r resource.Release) (fact.Record
 		}
 		release := fleet.ObservedRelease(e.delta.Observed, r.ID().Name())
 		if t.item.Change.Action == resource.Deferred {
-			if release, err = t.observeRelease(ctx, client, r, versions); err != nil {
+			if release, err = t.observeRelease(ctx, client, r, versions); err != nil || r.LeftAlone(release.Release) {
 				return err
 			}
 		}
@@ -66,13 +68,28 @@ func (t *task) observeRelease(ctx context.Context, client *cluster.Client, r res
 	if err != nil {
 		return nil, err
 	}
+	if r.LeftAlone(release.Release) {
+		return release, nil
+	}
 	if release.Failed != "" {
 		return nil, errors.New(release.Failed)
 	}
+	if release.OwnRevision == 0 {
+		verified = "" // a restore may bring back a revision of an earlier kinstall, which has no label
+	}
+	announced := slices.ContainsFunc(t.executor.contested, func(c plan.ContestedAddon) bool { return c.Name == r.Name && c.Changes })
+	if owner := plan.ReleaseOwner(release.Release, verified); owner != "" && release.Action != "" && !announced {
+		return nil, fmt.Errorf("the release was taken over by %s: %w", owner, cluster.ErrMoved)
+	}
+	deleted := slices.Collect(maps.Values(release.Replaced))
 	for _, o := range release.Objects {
+		deleted = append(deleted, o.Found.Deletes...)
 		if other := o.Found.Release; other != "" && release.Action != "" && !t.executor.delta.ManagesRelease(other) {
 			return nil, errors.New(o.Kind + " " + o.Name + " belongs to the Helm release " + other)
 		}
+	}
+	if err := t.executor.checkAnnounced(deleted); err != nil {
+		return nil, err
 	}
 	// Create the missing CRDs here. The plan has no steps for them if it could not render the
 	// chart, for example during a restore.

@@ -47,9 +47,12 @@ type Executor struct {
 	// reachableTimeout.
 	reachableLimit time.Duration
 
-	redact   func(string) string // hides the delta's secrets in a message
-	notify   sync.Mutex
-	progress map[string]*hostProgress
+	// The fields destructive and contested hold what the plan has announced. Deferred steps check them.
+	destructive []plan.DestructiveChange
+	contested   []plan.ContestedAddon
+	redact      func(string) string // hides the delta's secrets in a message
+	notify      sync.Mutex
+	progress    map[string]*hostProgress
 
 	clientMu sync.Mutex
 	client   *cluster.Client
@@ -110,6 +113,7 @@ func (e *Executor) Apply(ctx context.Context, delta *plan.Delta) (*Report, error
 	e.hosts.Clear()
 	e.releases.Clear()
 	e.claimsWritten, e.redact = false, delta.Redactor()
+	e.destructive, e.contested = delta.Destructive(), delta.ContestedAddons()
 	if err := e.checkLocal(ctx); err != nil && ctx.Err() == nil {
 		return nil, err
 	}

@@ -21,6 +21,9 @@ func (e *Executor) adopt(item plan.Item) {
 	if o, ok := item.Step.Resource.(resource.Object); ok && o.Release != "" && item.Change.Action != resource.Deferred {
 		orphan = true // the Helm release now owns the object, so its separate record is dropped
 	}
+	if installedOnce(item.Step.Resource) {
+		orphan = true // drop the record from the time when kinstall managed the add-on
+	}
 	if !orphan && record.Empty() {
 		return
 	}
@@ -39,6 +42,12 @@ func (e *Executor) adopt(item plan.Item) {
 			m.State.Put(id, record)
 		}
 	}
+}
+
+func installedOnce(r resource.Resource) bool {
+	object, _ := r.(resource.Object)
+	release, _ := r.(resource.Release)
+	return object.Once || release.Once
 }
 
 // recordHostList writes the list of hosts to the state file of each control-plane node before any

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 
@@ -53,6 +54,12 @@ func revertError(d *plan.Delta) error {
 	if d.History().Outdated() {
 		return &exitError{code: exitFailure, err: errors.New("the inventory is outdated: the plan undoes a later apply; nothing was changed"),
 			hint: "update the inventory, for example with `git pull`. To undo that apply on purpose, add -allow-revert"}
+	}
+	for _, c := range d.ContestedAddons() {
+		if c.Changes {
+			return &exitError{code: exitFailure, err: fmt.Errorf("%s, and the plan undoes that; nothing was changed", c.Summary),
+				hint: "to leave it alone, set install_once = true, or replace its block with a `removed` block. To take it back, add -allow-revert"}
+		}
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strconv"
 	"time"
 
 	"helm.sh/helm/v4/pkg/action"
@@ -32,13 +33,22 @@ type Controls struct {
 	MayDelete func(live *unstructured.Unstructured) bool
 	// CheckHook is called repeatedly while a hook runs. An error ends the wait.
 	CheckHook func(ctx context.Context, hook *unstructured.Unstructured) error
+	// AwaitDeletion waits until the finalizers of a deleted object have run.
+	AwaitDeletion func(ctx context.Context, object *unstructured.Unstructured) error
+
+	ignored func(*unstructured.Unstructured) [][]string // see Chart.Ignored
 }
+
+// revisionLabel marks a revision that kinstall has created. Its value is the revision's number,
+// because `helm upgrade` and `helm rollback` copy labels to their own revisions.
+const revisionLabel = "kinstall.io/revision"
 
 // The options type selects the operation that Chart.run performs.
 type options struct {
 	upgrade   bool
 	dryRun    action.DryRunStrategy
 	skipHooks bool
+	labels    map[string]string
 }
 
 // longerThanAnyWait is the timeout that is passed to Helm. It never expires, because the caller's
@@ -58,13 +68,13 @@ func (c *Chart) run(config *action.Configuration, o options) (*release.Release, 
 		a := action.NewUpgrade(config)
 		a.Namespace, a.DryRunStrategy, a.WaitStrategy, a.Timeout = c.Namespace, o.dryRun, kube.HookOnlyStrategy, longerThanAnyWait
 		a.ServerSideApply, a.ForceConflicts, a.TakeOwnership = "true", true, true
-		a.ResetValues, a.MaxHistory = true, maxHistory
+		a.ResetValues, a.MaxHistory, a.Labels = true, maxHistory, o.labels
 		result, err = a.Run(c.Name, loaded, c.newValues())
 	} else {
 		a := action.NewInstall(config)
 		a.Namespace, a.DryRunStrategy, a.WaitStrategy, a.Timeout = c.Namespace, o.dryRun, kube.HookOnlyStrategy, longerThanAnyWait
 		a.ServerSideApply, a.ForceConflicts, a.TakeOwnership = true, true, true
-		a.ReleaseName, a.Replace, a.SkipCRDs, a.DisableHooks = c.Name, true, true, o.skipHooks
+		a.ReleaseName, a.Replace, a.SkipCRDs, a.DisableHooks, a.Labels = c.Name, true, true, o.skipHooks, o.labels
 		result, err = a.Run(loaded, c.newValues())
 	}
 	revision, _ := result.(*release.Release)
@@ -95,6 +105,8 @@ func (c *Client) latest(ctx context.Context, p *Plan, namespace, name string) (*
 		return nil, err
 	case len(history) == 0 || history[0].Version != p.Revision || history[0].Info.Status.String() != p.Status:
 		return nil, fmt.Errorf("the release %w", ErrStale)
+	case p.Running:
+		return nil, fmt.Errorf("another Helm operation may be running: revision %d has the status %s", p.Revision, p.Status)
 	}
 	return history[0], nil
 }
@@ -108,6 +120,7 @@ func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerp
 	if err != nil {
 		return "", nil, err
 	}
+	controls.ignored = chart.Ignored
 	if err := c.connect(ctx, config, chart.Namespace, controls); err != nil {
 		return "", nil, err
 	}
@@ -122,8 +135,8 @@ func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerp
 		last.Info.Status = status.StatusFailed
 		err = config.Releases.Update(last)
 	case last.Info.Status.IsPending() || last.Info.Status == status.StatusUninstalling:
-		// An earlier Helm operation was killed. Helm refuses to change a release in this status, so
-		// mark the revision as failed.
+		// The operation was killed, see mayBeRunning. Helm refuses to change a release in this
+		// status, so mark the revision as failed.
 		last.SetStatus(status.StatusFailed, "Interrupted")
 		err = config.Releases.Update(last)
 	}
@@ -150,7 +163,8 @@ func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerp
 		}
 		return nil
 	}}
-	revision, err := chart.run(config, options{upgrade: p.Action == fact.Upgrade, dryRun: action.DryRunNone, skipHooks: p.skipHooks})
+	revision, err := chart.run(config, options{upgrade: p.Action == fact.Upgrade, dryRun: action.DryRunNone, skipHooks: p.skipHooks,
+		labels: map[string]string{revisionLabel: strconv.Itoa(p.Revision + 1)}})
 	if err != nil {
 		return "", nil, err
 	}

@@ -35,12 +35,14 @@ type Chart struct {
 	Digest          string // digest of the chart's files
 	ValuesDigest    string
 
+	version     string
 	kubernetes  string
 	groups      []string // API groups that a template may test for or look up
 	apiVersions []string // versions of these groups, as GROUP/VERSION and GROUP/VERSION/KIND
 	files       []*archive.BufferedFile
 	crdFiles    []chart.CRD
-	values      []byte // the add-on's values, as JSON
+	values      []byte                             // the add-on's values, as JSON
+	ignored     func(kind, name string) [][]string // see inventory.Addon.IgnoredFields
 }
 
 // InputError is a mistake in a chart or in its values.
@@ -75,7 +77,7 @@ func Load(a *inventory.Addon, path, kubernetes string) (*Chart, error) {
 	if err := chartutil.ValidateReleaseName(a.Name); err != nil {
 		return nil, &InputError{err, "Give the add-on a shorter name."}
 	}
-	c := &Chart{Name: a.Name, Namespace: cmp.Or(a.Namespace, "default"), Title: title(loaded), kubernetes: kubernetes}
+	c := &Chart{Name: a.Name, Namespace: cmp.Or(a.Namespace, "default"), Title: title(loaded), version: loaded.Metadata.Version, kubernetes: kubernetes, ignored: a.IgnoredFields}
 	if c.values, err = valuesOf(a); err != nil {
 		return nil, &InputError{err, valuesRemedy}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"helm.sh/helm/v4/pkg/kube"
 	release "helm.sh/helm/v4/pkg/release/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -15,6 +16,7 @@ import (
 	"k8s.io/cli-runtime/pkg/resource"
 
 	"github.com/kinstall/kinstall/plan/panics"
+	planned "github.com/kinstall/kinstall/plan/resource"
 )
 
 // guardedClient wraps Helm's Kubernetes client. It deletes only objects whose deletion the plan
@@ -42,22 +44,64 @@ func (g *guardedClient) Build(manifest io.Reader, validate bool) (kube.ResourceL
 // targets. To protect an object that must not be deleted, Update removes it from originals.
 func (g *guardedClient) Update(originals, targets kube.ResourceList, options ...kube.ClientUpdateOption) (*kube.Result, error) {
 	originals = originals.Filter(func(info *resource.Info) bool { return targets.Contains(info) || g.mayDelete(info) })
+	for _, info := range targets {
+		if err := g.keepIgnored(info); err != nil {
+			return &kube.Result{}, err
+		}
+	}
 	return g.Interface.Update(originals, targets, options...)
 }
 
-// Delete implements kube.Interface.
+// keepIgnored copies the live values of the ignored fields into an object that Helm will apply.
+func (g *guardedClient) keepIgnored(info *resource.Info) error {
+	want, ok := info.Object.(*unstructured.Unstructured)
+	if !ok || len(g.ignored(want)) == 0 {
+		return nil
+	}
+	live, err := liveObject(info)
+	if live != nil {
+		want.Object = KeepFields(want.Object, live.Object, g.ignored(want))
+	}
+	return utilerrors.FilterOut(err, apierrors.IsNotFound)
+}
+
+// Delete implements kube.Interface. It deletes custom resources first and waits for their
+// finalizers, because their controller may be in the same release.
 func (g *guardedClient) Delete(list kube.ResourceList, policy metav1.DeletionPropagation) (*kube.Result, []error) {
 	list = list.Filter(func(info *resource.Info) bool { return isHook(info) || g.mayDelete(info) })
-	if len(list) == 0 {
+	first := list.Filter(func(info *resource.Info) bool {
+		return !isHook(info) && planned.Object{APIVersion: info.Mapping.GroupVersionKind.GroupVersion().String()}.DeletedFirst()
+	})
+	if len(first) > 0 {
+		if result, errs := g.Interface.Delete(first, policy); len(errs) > 0 {
+			return result, errs
+		}
+	}
+	for _, info := range first {
+		if live, _ := liveObject(info); live != nil { // after an error, the object's own step waits for it
+			if err := g.AwaitDeletion(g.ctx, live); err != nil {
+				return &kube.Result{}, []error{err}
+			}
+		}
+	}
+	if list = list.Difference(first); len(list) == 0 {
 		return &kube.Result{}, nil
 	}
 	return g.Interface.Delete(list, policy)
 }
 
 func (g *guardedClient) mayDelete(info *resource.Info) bool {
+	live, _ := liveObject(info)
+	return live != nil && g.MayDelete(live)
+}
+
+func liveObject(info *resource.Info) (*unstructured.Unstructured, error) {
 	found, err := resource.NewHelper(info.Client, info.Mapping).Get(info.Namespace, info.Name)
-	live, ok := found.(*unstructured.Unstructured)
-	return err == nil && ok && g.MayDelete(live)
+	if err != nil {
+		return nil, err
+	}
+	live, _ := found.(*unstructured.Unstructured)
+	return live, nil
 }
 
 func isHook(info *resource.Info) bool {

@@ -219,17 +219,16 @@ func hooksOf(r *release.Release) ([]hook, error) {
 	return hooks, nil
 }
 
-// hooksFor lists the hooks that run for the given events, grouped by event.
-func hooksFor(hooks []hook, events ...release.HookEvent) []fact.Hook {
-	var listed []fact.Hook
+// runHooks adds the hooks for the given events to the plan, grouped by event.
+func (p *Plan) runHooks(hooks []hook, events ...release.HookEvent) {
 	for _, event := range events {
 		for _, h := range hooks {
 			if slices.Contains(h.events, event) {
-				listed = append(listed, fact.Hook{Event: string(event), Object: h.GetKind() + " " + h.Stable().GetName()})
+				p.Hooks = append(p.Hooks, fact.Hook{Event: string(event), Object: h.GetKind() + " " + h.Stable().GetName()})
+				p.HooksToRun = append(p.HooksToRun, h.Object)
 			}
 		}
 	}
-	return listed
 }
 
 func hookObjects(hooks []hook) []Object {

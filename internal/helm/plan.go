@@ -6,8 +6,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
+	"github.com/Masterminds/semver/v3"
 	status "helm.sh/helm/v4/pkg/release/common"
 	release "helm.sh/helm/v4/pkg/release/v1"
 
@@ -24,6 +27,8 @@ type Plan struct {
 	Objects []Object
 	// HookObjects are the objects of all hooks, whether or not they run now.
 	HookObjects []Object
+	// HooksToRun are the objects of the hooks that the operation runs.
+	HooksToRun []Object
 	// The field Stored holds the objects of the existing revisions that the operation replaces. The
 	// latest revision's objects come first.
 	Stored []Object
@@ -76,6 +81,7 @@ func (c *Client) Plan(ctx context.Context, chart *Chart, apiVersions []string, v
 	if len(history) > 0 {
 		stored, _ := json.Marshal(history[0].Config) // can't fail, because Config was decoded from JSON
 		p.ValuesChange = !bytes.Equal(stored, chart.values) && (len(history[0].Config) > 0 || len(chart.newValues()) > 0)
+		p.Running, p.Downgrade = mayBeRunning(history[0], p.OwnRevision), isOlder(chart.version, history[0])
 		sameInputs = !p.ValuesChange && p.Installed == chart.Title
 		deployed = history[len(history)-1].Info.Status == status.StatusDeployed || p.placeholder
 	}
@@ -101,12 +107,37 @@ func (c *Client) Plan(ctx context.Context, chart *Chart, apiVersions []string, v
 	return p, nil
 }
 
+// longestOperation is the age at which someone else's unfinished revision counts as killed. Helm
+// has no lock that would tell. Its default timeout, and that of Flux, is five minutes.
+const longestOperation = time.Hour
+
+// mayBeRunning reports whether an operation on a revision may still be running. An installation or
+// upgrade by kinstall is not, because only one apply can hold the cluster's locks.
+func mayBeRunning(r *release.Release, ownRevision int) bool {
+	if r.Info.Status == status.StatusUninstalling {
+		return time.Since(r.Info.Deleted) < longestOperation
+	}
+	return r.Info.Status.IsPending() && r.Version != ownRevision && time.Since(r.Info.LastDeployed) < longestOperation
+}
+
+// isOlder reports whether a chart version is older than that of a revision.
+func isOlder(version string, than *release.Release) bool {
+	if than.Chart == nil || than.Chart.Metadata == nil {
+		return false
+	}
+	wanted, err := semver.NewVersion(version)
+	installed, otherErr := semver.NewVersion(than.Chart.Metadata.Version)
+	return err == nil && otherErr == nil && wanted.LessThan(installed)
+}
+
 // The read method fills in the plan from the stored revisions.
 func (p *Plan) read(history []*release.Release) error {
 	for i, r := range history {
 		if i == 0 {
 			p.Revision, p.Status, p.Installed = r.Version, r.Info.Status.String(), title(r.Chart)
 			p.placeholder, p.ClientSide = isPlaceholder(history[len(history)-1]), r.ApplyMethod != string(release.ApplyMethodServerSideApply)
+			p.OwnRevision, _ = strconv.Atoi(r.Labels[revisionLabel])
+			p.ManifestDigest = digest([]byte(r.Manifest))[:fingerprintDigits]
 		}
 		if r.Info.Status == status.StatusUninstalled {
 			continue
@@ -179,6 +210,8 @@ func (p *Plan) keepIfCurrent(deployed *release.Release, r renderer, verified str
 // manifest, of the chart's files, and of the cluster APIs that the chart may depend on.
 type fingerprint struct{ manifest, chart, apis string }
 
+const fingerprintDigits = 32
+
 func (f fingerprint) String() string { return f.manifest + "." + f.chart + "." + f.apis }
 
 // fingerprint computes the fingerprint of a revision. Of the cluster's APIs, it includes only those
@@ -199,20 +232,18 @@ func (p *Plan) fingerprint(r *release.Release, objects []Object) fingerprint {
 			used = append(used, version)
 		}
 	}
-	const digits = 32
-	return fingerprint{digest([]byte(r.Manifest))[:digits], p.chart.Digest[:digits], digest([]byte(strings.Join(used, " ")))[:digits]}
+	return fingerprint{digest([]byte(r.Manifest))[:fingerprintDigits], p.chart.Digest[:fingerprintDigits], digest([]byte(strings.Join(used, " ")))[:fingerprintDigits]}
 }
 
 // propose fills in p with the objects and hooks of a rendered chart, and sets the action to an
 // installation or an upgrade.
 func (p *Plan) propose(found *rendering, upgrade bool) {
 	p.Action, p.Objects, p.HookObjects = fact.Install, found.objects, hookObjects(found.hooks)
-	p.Hooks = hooksFor(found.hooks, release.HookPreInstall, release.HookPostInstall)
 	if upgrade {
-		p.Action, p.Hooks = fact.Upgrade, hooksFor(found.hooks, release.HookPreUpgrade, release.HookPostUpgrade)
-	}
-	if p.skipHooks {
-		p.Hooks = nil
+		p.Action = fact.Upgrade
+		p.runHooks(found.hooks, release.HookPreUpgrade, release.HookPostUpgrade)
+	} else if !p.skipHooks {
+		p.runHooks(found.hooks, release.HookPreInstall, release.HookPostInstall)
 	}
 	p.Credentials.AddCredentials(p.chart.newValues())
 	p.addCredentials(slices.Concat(p.Objects, p.HookObjects))
@@ -229,6 +260,7 @@ func (c *Client) PlanUninstall(ctx context.Context, namespace, name string) (*Pl
 		return nil, err
 	}
 	hooks, err := hooksOf(history[0])
-	p.Action, p.Hooks = fact.Uninstall, hooksFor(hooks, release.HookPreDelete, release.HookPostDelete)
+	p.Action, p.Running = fact.Uninstall, history[0].Info.Status.IsPending() && mayBeRunning(history[0], p.OwnRevision)
+	p.runHooks(hooks, release.HookPreDelete, release.HookPostDelete)
 	return p, err
 }

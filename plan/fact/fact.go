@@ -118,8 +118,9 @@ type Query struct {
 	// from the node.
 	Pods bool
 	// Manifest is the desired object of an object query, as JSON. It is sent in a server-side dry
-	// run.
+	// run. The fields in Ignore keep their live values.
 	Manifest []byte
+	Ignore   [][]string
 }
 
 // A Key identifies the subject of a query. Queries with equal keys are merged.
@@ -331,6 +332,14 @@ type Object struct {
 	Release string
 	// TakenFrom names another field manager whose fields an apply would take over, or is "".
 	TakenFrom string
+	// Managers lists the other field managers whose values an apply would overwrite.
+	Managers []string
+	// GitOps names the tool that reconciles the live object, such as "Flux", or is "".
+	GitOps string
+	// Finalizers lists the finalizers that keep the object Terminating, or is "".
+	Finalizers string
+	// Deletes lists the volumes that Kubernetes deletes if the object is changed as planned.
+	Deletes []string
 }
 
 // Workload is the readiness of an object's pods.

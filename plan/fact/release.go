@@ -1,5 +1,7 @@
 package fact
 
+import "strings"
+
 // Queries about add-ons. The API server answers them.
 const (
 	// KindRelease queries a Helm release. Query.Name is the release's NAMESPACE/NAME.
@@ -9,6 +11,8 @@ const (
 	// KindLiveObject queries the UID of an object that an apply may delete. Query.Name has the same
 	// form as for KindObject.
 	KindLiveObject Kind = "liveobject"
+	// KindDependents queries the objects that hold data and have an owner. It has no name.
+	KindDependents Kind = "dependents"
 )
 
 // HelmAction is what Helm does to a release.
@@ -37,6 +41,29 @@ type ReleaseOperation struct {
 	// Preview is true if the chart was rendered without access to the cluster. The objects that
 	// Helm finally installs may then differ.
 	Preview bool
+
+	// OwnRevision is the last revision that kinstall has labelled as its own, or 0. Earlier versions
+	// of kinstall set no label.
+	OwnRevision int
+	// ManifestDigest identifies the latest revision's objects. It is the beginning of a Fingerprint.
+	ManifestDigest string
+	// Downgrade is true if the inventory's chart is older than the installed one.
+	Downgrade bool
+	// Running is true if another Helm operation on the release may still be running.
+	Running bool
+}
+
+// ChangedElsewhere reports whether someone other than kinstall has deployed the latest revision. The
+// argument is the release's recorded fingerprint, or "". A release that kinstall adopts counts only
+// if it would be downgraded.
+func (r ReleaseOperation) ChangedElsewhere(recorded string) bool {
+	switch {
+	case r.Revision == r.OwnRevision:
+		return false
+	case strings.HasPrefix(recorded, r.ManifestDigest+"."): // kinstall has deployed or accepted these objects
+		return r.Downgrade && r.OwnRevision > 0
+	}
+	return r.Downgrade || r.OwnRevision > 0 || recorded != "" && r.Status == "deployed"
 }
 
 // Hook is a Helm hook that an install, upgrade or uninstall runs.
@@ -61,6 +88,9 @@ type Release struct {
 	// removes from the release. The Set also has a LiveObject answer for each removed object.
 	HookObjects, Removed []string
 	Moved                bool // true if some objects of this release now belong to another release
+	// Replaced maps the UID of each existing object that a hook deletes and recreates to the
+	// object's name in messages. It lists only objects that lose data.
+	Replaced map[string]string
 }
 
 // ReleaseObject is an object of a chart.
@@ -77,10 +107,22 @@ type ReleaseObject struct {
 
 // LiveObject is the identity of an object on the cluster.
 type LiveObject struct {
-	UID           string // "" if the object does not exist
-	ClusterScoped bool
-	Keep          bool // it has the annotation helm.sh/resource-policy: keep
+	UID                string // "" if the object does not exist
+	ClusterScoped      bool
+	Keep               bool   // it has the annotation helm.sh/resource-policy: keep
+	GitOps, Finalizers string // as in Object
 }
+
+// Dependents is the part of the cluster's ownership graph that leads to data. Kubernetes deletes an
+// object when all of its owners are deleted.
+type Dependents struct {
+	Owners map[string][]string // the UIDs of each object's owners, by UID
+	Data   map[string]string   // the name in messages of each object that holds data, by UID
+	Failed string              // why the graph is incomplete, or ""
+}
+
+// Dependents returns the ownership graph.
+func (s Set) Dependents() (Dependents, error) { return get[Dependents](s.answers, KindDependents, "") }
 
 // Release returns the answer about a Helm release.
 func (s Set) Release(name string) (Release, error) { return get[Release](s.answers, KindRelease, name) }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 )
 
 // StatePath is the file on each host that records the resources that kinstall manages there.
@@ -66,7 +67,7 @@ type Record struct {
 	// The meaning of Content depends on the resource. For a container image, it is the Image.Digest
 	// that the runtime reported right after the import, or "" if that is unknown. For a Helm
 	// release, it is the release's fingerprint. For a Job that deletes itself, it is the digest of
-	// the Job's manifest.
+	// the Job's manifest. For an add-on, it is the stage of its handover.
 	Content string `json:"content,omitempty"`
 	// Inputs is set for units and static pods. An input is a resource that the service reads, such
 	// as a configuration file. The map holds each input's digest at the service's last successful
@@ -88,6 +89,11 @@ type Record struct {
 	// Addon is set for Kubernetes objects and Helm releases. It names the add-on that the resource
 	// belongs to. Earlier versions of kinstall did not record it.
 	Addon string `json:"addon,omitempty"`
+	// After, Images and Timeout are set for add-ons, because their removal needs these settings when
+	// the addon block is gone. After includes the indirect dependencies.
+	Images  []string      `json:"images,omitempty"`
+	After   []string      `json:"after,omitempty"`
+	Timeout time.Duration `json:"timeout,omitempty"`
 }
 
 // HostRecord holds the settings that kinstall needs to connect to a host, except credentials. It is
@@ -120,7 +126,7 @@ func (r Record) Empty() bool {
 // equals an empty one.
 func (r Record) Equal(other Record) bool {
 	return r.Digest == other.Digest && r.Content == other.Content && r.Version == other.Version && r.Started == other.Started && r.Unproven == other.Unproven && r.Addon == other.Addon &&
-		slices.Equal(r.Ranges, other.Ranges) && r.Host.equal(other.Host) &&
+		slices.Equal(r.After, other.After) && slices.Equal(r.Images, other.Images) && r.Timeout == other.Timeout && slices.Equal(r.Ranges, other.Ranges) && r.Host.equal(other.Host) &&
 		maps.Equal(r.Files, other.Files) && maps.Equal(r.Inputs, other.Inputs)
 }
 

@@ -21,8 +21,26 @@ type Addon struct {
 	Images      []string      // images that kinstall imports on the nodes
 	After       []string      // other add-ons whose pods must be ready before this one is applied
 	Timeout     time.Duration // applies to each of the add-on's steps and waits
+	InstallOnce bool          // kinstall leaves the add-on alone after its first successful installation
+	// IgnoreChanges maps KIND or KIND/NAME to field paths. See IgnoredFields.
+	IgnoreChanges map[string][]string
 
 	Block hcl.Range // position of the addon block in the inventory, for error messages
+}
+
+// RemovedAddon is a `removed "NAME"` block: kinstall forgets that add-on, and deletes nothing.
+type RemovedAddon struct{ Name string }
+
+func removedBlock() *block {
+	return &block{
+		name:    "removed",
+		doc:     "Replaces an `addon` block. kinstall forgets the add-on, and leaves its objects and its Helm history in the cluster. See [GitOps with Flux or Argo CD](../guides/gitops.md).",
+		many:    true,
+		unique:  true,
+		label:   &label{name: "NAME", doc: "The add-on's name.", kind: text("name", dnsLabel)},
+		field:   "RemovedAddons",
+		example: `removed "ingress" {}`,
+	}
 }
 
 func addonBlock() *block {
@@ -47,8 +65,8 @@ func addonBlock() *block {
 			{name: "namespace", kind: text("name", dnsLabel), computed: "`default`",
 				doc:     "The release's namespace. It is created if it does not exist.",
 				example: `"ingress"`},
-			{name: "values", kind: settings("values", anySettings),
-				doc:     "Values for the chart, as in a `values.yaml`. They override those of `values_files`.",
+			{name: "values", kind: chartValues(),
+				doc:     "Values for the chart, as in a `values.yaml`. They override those of `values_files`. `null` deletes a default value of the chart.",
 				example: `{ controller = { kind = "DaemonSet" } }`},
 			{name: "values_files", kind: pathList(),
 				doc:     "Values files for the chart, as with `helm install -f`. Later files override earlier ones.",
@@ -60,8 +78,14 @@ func addonBlock() *block {
 				doc:     "Other add-ons whose pods must be ready before this add-on is applied, for example because they provide CRDs or webhooks. They must be defined earlier in the inventory.",
 				example: `["cert-manager"]`},
 			{name: "timeout", kind: duration(time.Second), fallback: `"5m"`,
-				doc:     "How long apply waits for the chart's hooks, and then for the add-on's pods. If you set a shorter `-step-timeout`, that limit applies instead.",
+				doc:     "How long apply waits for the add-on's CRDs, hooks, pods or finalizers. If you set a shorter `-step-timeout`, that limit applies instead.",
 				example: `"15m"`},
+			{name: "install_once", kind: boolean(),
+				doc:     "Install the add-on if it is missing, and then leave it alone. It causes no drift, and removing its block deletes nothing.",
+				example: `true`},
+			{name: "ignore_changes", kind: ignoredFields(),
+				doc:     "Fields that a controller owns, by `KIND` or `KIND/NAME`. kinstall sets them only when it creates the object. See [Fields that a controller owns](../guides/addons.md#fields-that-a-controller-owns).",
+				example: `{ "Deployment/web" = ["spec.replicas"] }`},
 		},
 	}
 }
@@ -96,6 +120,11 @@ func (r *rules) addons() {
 			}
 		}
 		above = append(above, a.Name)
+	}
+	for _, removed := range r.inv.RemovedAddons {
+		if r.good(&removed.Name) && slices.Contains(above, removed.Name) {
+			r.report(removedAddonDefined.at(r.subject(&removed.Name, removed), "The add-on %q has both an addon block and a removed block.", removed.Name))
+		}
 	}
 }
 

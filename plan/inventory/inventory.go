@@ -55,6 +55,7 @@ type Inventory struct {
 	Preparation       Preparation
 	Rollout           Rollout
 	Addons            []*Addon // in the order of the file
+	RemovedAddons     []*RemovedAddon
 	Steps             []*UserStep
 
 	// Hosts lists the hosts in file order, with each host group expanded.

@@ -206,6 +206,9 @@ var (
 	unknownAddon = newClass(hcl.DiagError, "Unknown add-on",
 		"An add-on waits for an add-on that is not defined above it.",
 		"Name one of the add-ons above, or move this block down.")
+	removedAddonDefined = newClass(hcl.DiagError, "Removed add-on is still defined",
+		"A removed block names an add-on that also has an addon block.",
+		"To stop managing the add-on, delete its addon block. To manage it, delete the removed block.")
 	addonWithoutCluster = newClass(hcl.DiagError, "Add-on without a cluster",
 		"The inventory has add-ons, but no Kubernetes cluster.",
 		"Remove the block, or give hosts the roles \"control-plane\" and \"worker\".")

@@ -19,7 +19,7 @@ var referencePages = []struct {
 	{"inventory-cluster.md", "Cluster and components", []string{"cluster", "etcd", "backup", "api_server", "controller_manager", "scheduler", "kubelet", "kube_proxy", "metrics", "artifacts"}},
 	{"inventory-network.md", "Networks, load balancers and runtimes", []string{"network", "load_balancer", "dns", "runtime"}},
 	{"inventory-security.md", "Security", []string{"pki", "authentication", "authorization", "audit", "admission", "encryption"}},
-	{"inventory-addons.md", "Add-ons and custom steps", []string{"addon", "step"}},
+	{"inventory-addons.md", "Add-ons and custom steps", []string{"addon", "removed", "step"}},
 	{mainPage, "Variables and locals", []string{"variable", "locals"}},
 }
 

@@ -44,6 +44,7 @@ func schema() *block {
 			preparationBlock(),
 			rolloutBlock(),
 			addonBlock(),
+			removedBlock(),
 			stepBlock(),
 			poolBlock(),
 			hostBlock(),

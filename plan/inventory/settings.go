@@ -17,6 +17,14 @@ import (
 // converted to JSON-like Go values: maps, slices, strings, bools, int64 and float64. The given
 // function then validates it.
 func settings(name string, check func(map[string]any) []*problem) kind {
+	return freeForm(name, false, check)
+}
+
+// chartValues returns the attribute type for the values of a Helm chart. It keeps null, with which
+// Helm deletes a default value.
+func chartValues() kind { return freeForm("values", true, anySettings) }
+
+func freeForm(name string, nulls bool, check func(map[string]any) []*problem) kind {
 	return kind{
 		name: name,
 		want: cty.DynamicPseudoType,
@@ -24,7 +32,7 @@ func settings(name string, check func(map[string]any) []*problem) kind {
 			if !v.Type().IsObjectType() && !v.Type().IsMapType() {
 				return one(problemf(wrongType, "The value is %s; expected an object, like { name = \"text\" }.", typeName(v.Type())))
 			}
-			plain, f := plainValue(v)
+			plain, f := plainValue(v, nulls)
 			if f != nil {
 				return one(f)
 			}
@@ -41,9 +49,9 @@ func settings(name string, check func(map[string]any) []*problem) kind {
 	}
 }
 
-// plainValue converts an HCL value, which must contain no unknown parts, to JSON-like Go values. It
-// drops null attributes, because null means "not set" in HCL.
-func plainValue(v cty.Value) (any, *problem) {
+// plainValue converts an HCL value, which must contain no unknown parts, to JSON-like Go values.
+// Unless nulls is true, it drops null attributes, because null means "not set" in HCL.
+func plainValue(v cty.Value, nulls bool) (any, *problem) {
 	t := v.Type()
 	switch {
 	case v.IsNull():
@@ -66,7 +74,7 @@ func plainValue(v cty.Value) (any, *problem) {
 		m := make(map[string]any)
 		for it := v.ElementIterator(); it.Next(); {
 			k, element := it.Element()
-			plain, f := plainValue(element)
+			plain, f := plainValue(element, nulls)
 			if f == nil {
 				f = anyText(k.AsString())
 			}
@@ -74,7 +82,7 @@ func plainValue(v cty.Value) (any, *problem) {
 				f.path = append([]any{k.AsString()}, f.path...)
 				return nil, f
 			}
-			if plain != nil {
+			if plain != nil || nulls {
 				m[k.AsString()] = plain
 			}
 		}
@@ -82,8 +90,8 @@ func plainValue(v cty.Value) (any, *problem) {
 	case t.IsTupleType() || t.IsListType() || t.IsSetType():
 		items := []any{}
 		for i, element := range v.AsValueSlice() {
-			plain, f := plainValue(element)
-			if f == nil && plain == nil {
+			plain, f := plainValue(element, nulls)
+			if f == nil && plain == nil && !nulls {
 				f = problemf(wrongType, "The element is null.")
 			}
 			if f != nil {

@@ -62,6 +62,7 @@ const (
 	KindNode     Kind = "node"    // Node
 	KindObject   Kind = "object"  // Object
 	KindRelease  Kind = "release" // Release
+	KindAddon    Kind = "addon"   // Addon
 	KindEtcdKeys Kind = "etcd"    // EtcdKeys
 	// KindEtcdAccess is the kind of EtcdAccess.
 	KindEtcdAccess Kind = "etcd-access"
@@ -183,6 +184,7 @@ var descriptors = map[Kind]Descriptor{
 	KindNode:     {Scope: ScopeCluster, Removable: true},
 	KindObject:   {Scope: ScopeCluster, Removable: true, StartedBy: Update},
 	KindRelease:  {Scope: ScopeCluster, Removable: true},
+	KindAddon:    {Scope: ScopeCluster},
 	KindEtcdKeys: {Scope: ScopeCluster, Removable: true, CarriesPods: true, Remade: true, Outlasts: true},
 	// EtcdAccess is not Removable: removing it from the plan only deletes its state file entry. If
 	// kinstall disabled authentication instead, certificates that were issued for limited access

@@ -36,6 +36,11 @@ type Object struct {
 	IfOwned bool
 	// SelfDeleting is true for a Job with ttlSecondsAfterFinished.
 	SelfDeleting bool
+	// Once is true if the object's add-on has install_once. The object then gets no state record.
+	// If IfMissing is true, an existing object is never changed.
+	Once, IfMissing bool
+	// Ignore lists the fields that keep their live values. See inventory.Addon.IgnoredFields.
+	Ignore [][]string
 }
 
 // Workload reports whether the object has pods that apply waits for.
@@ -59,7 +64,7 @@ const AppliedAnnotation = "kinstall.io/applied"
 func (o Object) Digest() string { return SHA256(o.Manifest) }
 
 func (o Object) Queries() []fact.Query {
-	return []fact.Query{{Kind: fact.KindObject, Name: o.key(), Manifest: o.Manifest}}
+	return []fact.Query{{Kind: fact.KindObject, Name: o.key(), Manifest: o.Manifest, Ignore: o.Ignore}}
 }
 
 func (o Object) Diff(facts fact.Set) (Change, error) {
@@ -80,7 +85,7 @@ func (o Object) Compare(found *fact.Object) (Change, error) {
 	switch {
 	case found == nil:
 		change.because(Unknown, "the API server does not answer yet")
-	case o.IfOwned && found.Exists && !found.Managed:
+	case found.Exists && (o.IfMissing || o.IfOwned && !found.Managed):
 		return Change{Action: NoOp}, nil
 	case found.Failed != "":
 		change.Text.Before = found.Live
@@ -104,10 +109,26 @@ func (o Object) Compare(found *fact.Object) (Change, error) {
 	case found.Live != found.Planned || len(found.Differences) > 0:
 		change.Action, change.Text = Update, &Text{Name: objectText, Before: found.Live, After: found.Planned}
 		change.Reasons = []Reason{o.whyDifferent(*found)}
+		o.nameManagers(&change, found.Managers)
 	default:
 		change.Action, change.Text = NoOp, nil
 	}
 	return change, nil
+}
+
+// nameManagers adds the field managers whose values an update overwrites to its reason.
+func (o Object) nameManagers(change *Change, managers []string) {
+	if len(managers) == 0 {
+		return
+	}
+	if reason := &change.Reasons[0]; reason.Cause == Drift {
+		reason.Text += " by " + strings.Join(managers, ", ")
+	} else {
+		reason.Text += ", which overwrites the changes of " + strings.Join(managers, ", ")
+	}
+	if o.Place != "" && slices.ContainsFunc(managers, func(name string) bool { return !strings.HasPrefix(name, "kubectl") && name != "helm" }) {
+		change.Hint = fmt.Sprintf("to leave a field to its controller, list it in the add-on: ignore_changes = { \"%s/%s\" = [\"PATH\"] }", o.Kind, o.Name)
+	}
 }
 
 func (o Object) whyDifferent(found fact.Object) Reason {
@@ -128,7 +149,7 @@ func (o Object) whyDifferent(found fact.Object) Reason {
 // of a Helm release the entry is empty, because Helm itself tracks those objects.
 func (o Object) Remembered() fact.Record {
 	switch {
-	case o.Release != "":
+	case o.Release != "", o.Once:
 		return fact.Record{}
 	case o.SelfDeleting: // the Job deletes itself, so store the manifest's digest to remember that it has run
 		return fact.Record{Digest: addonRecord, Addon: o.Owner, Content: o.Digest()}
@@ -176,4 +197,32 @@ var holding = []string{"Namespace", "CustomResourceDefinition", "PersistentVolum
 func (o Orphan) Stays() bool {
 	object, ok := ParseObjectID(o.Was)
 	return ok && o.OfAddon() && slices.Contains(holding, object.Kind)
+}
+
+// HoldsData reports whether deleting the object can lose data that applying its manifest again
+// would not bring back. Every custom resource counts, because its controller may react to the
+// deletion by deleting a database.
+func (o Object) HoldsData() bool {
+	switch o.Kind {
+	case "StatefulSet", "VolumeSnapshot", "VolumeSnapshotContent":
+		return true
+	case "Secret":
+		return !strings.HasPrefix(o.Name, "sh.helm.release.")
+	}
+	return slices.Contains(holding, o.Kind) || strings.Contains(o.Group(), ".") && !strings.HasSuffix(o.Group(), ".k8s.io")
+}
+
+// DeletedFirst reports whether the object is deleted before the other objects of its add-on. A
+// custom resource may have a finalizer, which only a running controller removes. Webhooks go too,
+// because a broken one would refuse the deletions.
+func (o Object) DeletedFirst() bool {
+	group := o.Group()
+	return strings.Contains(group, ".") && (!builtinGroup(group) || group == "admissionregistration.k8s.io")
+}
+
+// builtinGroup reports whether an API group with a dot is part of Kubernetes. Some groups below
+// k8s.io, such as gateway.networking.k8s.io, come from CRDs.
+func builtinGroup(group string) bool {
+	name, ok := strings.CutSuffix(group, ".k8s.io")
+	return ok && (!strings.Contains(name, ".") || name == "rbac.authorization" || strings.HasSuffix(name, ".apiserver"))
 }

@@ -13,6 +13,7 @@ import (
 type Release struct {
 	Namespace, Name string
 	Place           string // position of the addon block in the inventory, as FILE:LINE
+	Once, IfMissing bool   // as in Object
 }
 
 // ID is "release:NAMESPACE/NAME".
@@ -25,7 +26,15 @@ func (r Release) Queries() []fact.Query { return nil }
 // Remembered returns the release's entry for the state file. Pass an empty fingerprint if it is not
 // certain that the release is deployed.
 func (r Release) Remembered(fingerprint string) fact.Record {
+	if r.Once {
+		return fact.Record{}
+	}
 	return fact.Record{Digest: addonRecord, Content: fingerprint, Addon: r.Name}
+}
+
+// LeftAlone reports whether the release is installed already, and kinstall must not change it.
+func (r Release) LeftAlone(found fact.Release) bool {
+	return r.IfMissing && found.Revision > 0 && found.Action != fact.Install
 }
 
 // Prefers reports whether the release has only a soft dependency on the given resource. The release

@@ -68,23 +68,28 @@ func (c *Client) ApplyObject(ctx context.Context, object resource.Object, seen *
 	manager := helm.FieldManager
 	if object.Release == "" {
 		manager = FieldManager
-		annotations := want.GetAnnotations()
-		if annotations == nil {
-			annotations = map[string]string{}
-		}
-		annotations[resource.AppliedAnnotation] = object.Digest()
-		want.SetAnnotations(annotations)
+		annotate(want, object.Digest())
 	}
 	return secrets.Error(c.retry(ctx, "apply "+string(object.ID()), isStartupError, func(ctx context.Context) error {
 		endpoint, err := c.resourceFor(ctx, want.GroupVersionKind(), want.GetNamespace())
+		if errors.Is(err, errNoKind) && object.Addon {
+			return notYetError{err} // an operator may create the CRD at any time before the add-on's timeout
+		}
 		if err != nil {
 			return err
 		}
+		want := want.DeepCopy()
 		want.SetResourceVersion("")
-		if seen != nil || object.IfOwned {
+		if seen != nil || object.IfOwned || object.IfMissing || len(object.Ignore) > 0 {
 			live, err := get(ctx, endpoint, want.GetName())
-			if err != nil || object.IfOwned && live != nil && !appliedBy(live, manager) {
+			if err != nil || live != nil && (object.IfMissing || object.IfOwned && !appliedBy(live, manager)) {
 				return err
+			}
+			if live != nil {
+				want.Object = helm.KeepFields(want.Object, live.Object, object.Ignore)
+				if object.Release == "" {
+					annotate(want, object.Digest()) // the ignored fields may include the annotations
+				}
 			}
 			if seen != nil {
 				if live, err = checkUnchanged(ctx, endpoint, live, want, *seen, manager); err != nil {
@@ -98,6 +103,15 @@ func (c *Client) ApplyObject(ctx context.Context, object resource.Object, seen *
 		_, err = endpoint.Apply(ctx, want.GetName(), want, metav1.ApplyOptions{FieldManager: manager, Force: true})
 		return err
 	}))
+}
+
+func annotate(want *unstructured.Unstructured, digest string) {
+	annotations := want.GetAnnotations()
+	if annotations == nil {
+		annotations = map[string]string{}
+	}
+	annotations[resource.AppliedAnnotation] = digest
+	want.SetAnnotations(annotations)
 }
 
 // checkUnchanged returns ErrMoved if applying the object would now make changes that the plan did

@@ -72,15 +72,17 @@ type objectCheck struct {
 	adjust func(live *unstructured.Unstructured)
 	finish func(planned *unstructured.Unstructured, again func(*unstructured.Unstructured) (*unstructured.Unstructured, error)) error
 	hide   redact.Set
+	ignore [][]string // the fields that keep their live values
 }
 
 // observeObject compares a live object with the result of applying a manifest.
-func (c *Client) observeObject(ctx context.Context, manifest []byte, takenFrom string) (fact.Object, error) {
+func (c *Client) observeObject(ctx context.Context, q fact.Query) (fact.Object, error) {
+	manifest, takenFrom := q.Manifest, strings.Join(q.Args, "")
 	want, err := decodeManifest(manifest)
 	if err != nil {
 		return fact.Object{}, err
 	}
-	return c.check(ctx, objectCheck{want: want, manager: FieldManager, takenFrom: takenFrom, applied: func(live *unstructured.Unstructured) bool {
+	return c.check(ctx, objectCheck{want: want, manager: FieldManager, takenFrom: takenFrom, ignore: q.Ignore, applied: func(live *unstructured.Unstructured) bool {
 		return takenFrom == "" && live.GetAnnotations()[resource.AppliedAnnotation] == resource.SHA256(manifest)
 	}})
 }
@@ -155,6 +157,7 @@ func (c *Client) compare(ctx context.Context, o objectCheck, found *fact.Object)
 		return comparison{}, c.checkNew(ctx, o.want.DeepCopy())
 	}
 	found.Exists, found.UID, found.Release = true, string(live.GetUID()), helm.ReleaseOf(live)
+	found.GitOps, found.Finalizers = gitOpsTool(live), finalizersOf(live)
 	found.Applied = live.GetAnnotations()[resource.AppliedAnnotation]
 	found.Managed = slices.ContainsFunc(live.GetManagedFields(), func(owner metav1.ManagedFieldsEntry) bool { return owner.Manager == FieldManager })
 	manager := currentManager(live, o.manager, o.takenFrom)
@@ -164,14 +167,19 @@ func (c *Client) compare(ctx context.Context, o objectCheck, found *fact.Object)
 	if o.adjust != nil {
 		o.adjust(live)
 	}
+	try := func(want *unstructured.Unstructured) (*unstructured.Unstructured, error) {
+		return dryRun(ctx, endpoint, &unstructured.Unstructured{Object: helm.KeepFields(want.Object, live.Object, o.ignore)}, manager)
+	}
 	if o.applied(live) && untouched(live, o.want, manager) {
 		return comparison{live, live}, nil
 	}
-	planned, err := dryRun(ctx, endpoint, o.want, manager)
+	planned, err := try(o.want)
+	if err == nil {
+		found.Managers = overwrittenManagers(live, planned, manager)
+		found.Deletes, err = c.deletedVolumes(ctx, live, planned)
+	}
 	if err == nil && o.finish != nil {
-		err = o.finish(planned, func(other *unstructured.Unstructured) (*unstructured.Unstructured, error) {
-			return dryRun(ctx, endpoint, other, manager)
-		})
+		err = o.finish(planned, try)
 	}
 	if err != nil {
 		return comparison{live: live}, err

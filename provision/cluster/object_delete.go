@@ -42,7 +42,33 @@ func identityOf(live *unstructured.Unstructured) fact.LiveObject {
 	if live == nil {
 		return fact.LiveObject{}
 	}
-	return fact.LiveObject{UID: string(live.GetUID()), ClusterScoped: live.GetNamespace() == "", Keep: live.GetAnnotations()["helm.sh/resource-policy"] == "keep"}
+	return fact.LiveObject{UID: string(live.GetUID()), ClusterScoped: live.GetNamespace() == "", Keep: live.GetAnnotations()["helm.sh/resource-policy"] == "keep",
+		GitOps: gitOpsTool(live), Finalizers: finalizersOf(live)}
+}
+
+// identify returns the API version, kind, namespace and name of an object.
+func identify(o *unstructured.Unstructured) resource.Object {
+	return resource.Object{APIVersion: o.GetAPIVersion(), Kind: o.GetKind(), Namespace: o.GetNamespace(), Name: o.GetName()}
+}
+
+// AwaitDeletion waits while finalizers keep an object Terminating.
+func (c *Client) AwaitDeletion(ctx context.Context, id resource.ID, report func(string)) error {
+	var waiting error
+	return c.retry(ctx, "delete "+string(id), nil, func(ctx context.Context) error {
+		_, live, err := c.resolve(ctx, id)
+		if ctx.Err() != nil && waiting != nil {
+			return waiting
+		}
+		if err != nil || live == nil || finalizersOf(live) == "" {
+			return err
+		}
+		text := fmt.Sprintf("%s is Terminating, and waits for the finalizers %s", identify(live).Title(), finalizersOf(live))
+		if waiting == nil || waiting.Error() != text {
+			report(text)
+		}
+		waiting = notYetError{errors.New(text)}
+		return waiting
+	})
 }
 
 // DeleteObject deletes the object with the given ID, such as

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -39,6 +38,8 @@ func (c *Client) Observe(ctx context.Context, queries []fact.Query) (fact.Set, e
 			if _, live, err := c.resolve(ctx, resource.NewID(resource.KindObject, q.Name)); err == nil {
 				set.Put(q.Key(), identityOf(live))
 			}
+		case fact.KindDependents:
+			set.Put(q.Key(), c.dependents(ctx))
 		case fact.KindPods:
 			pods, err := c.Pods(ctx, q.Name)
 			if err != nil {
@@ -95,7 +96,7 @@ func (c *Client) Observe(ctx context.Context, queries []fact.Query) (fact.Set, e
 	group.SetLimit(parallelObjects)
 	for i, q := range objects {
 		group.Go(func() (err error) {
-			if answers[i], err = c.observeObject(groupCtx, q.Manifest, strings.Join(q.Args, "")); err != nil {
+			if answers[i], err = c.observeObject(groupCtx, q); err != nil {
 				return fmt.Errorf("observe object %s: %w", q.Name, err)
 			}
 			return nil

@@ -1,15 +1,19 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/kinstall/kinstall/internal/helm"
 	"github.com/kinstall/kinstall/internal/redact"
@@ -30,6 +34,9 @@ type MayDelete func(id resource.ID, uid string) bool
 func (c *Client) ApplyRelease(ctx context.Context, r *Release, shared []resource.Object, mayDelete MayDelete, report func(string)) (string, error) {
 	if r.Action == "" {
 		return r.Fingerprint, nil
+	}
+	if err := c.awaitKinds(ctx, r, report); err != nil {
+		return "", err
 	}
 	for _, o := range r.Objects {
 		if o.Found.TakenFrom == "" || slices.ContainsFunc(shared, func(s resource.Object) bool { return s.Kind == o.Kind && s.Name == o.Name }) {
@@ -57,6 +64,30 @@ func (c *Client) ApplyRelease(ctx context.Context, r *Release, shared []resource
 	return fingerprint, explain(ctx, err)
 }
 
+// awaitKinds waits until the API server has the kinds of a release's new objects. An operator may
+// create its CRDs some time after its pods are ready.
+func (c *Client) awaitKinds(ctx context.Context, r *Release, report func(string)) error {
+	own := helm.DefinedVersions(slices.Concat(r.plan.Objects, r.plan.HookObjects)) // waiting for these would never end
+	for _, o := range r.Objects {
+		if o.Found.Exists || slices.Contains(own, o.APIVersion+"/"+o.Kind) {
+			continue
+		}
+		announce := sync.OnceFunc(func() { report("waiting for the CRD of " + o.Kind) })
+		err := c.retry(ctx, "wait for CRDs", nil, func(ctx context.Context) error {
+			_, _, err := c.kinds.find(ctx, schema.FromAPIVersionAndKind(o.APIVersion, o.Kind))
+			if errors.Is(err, errNoKind) && strings.Contains(o.APIVersion, ".") {
+				announce()
+				return notYetError{err}
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // UninstallRelease uninstalls an observed release.
 func (c *Client) UninstallRelease(ctx context.Context, r *Release, runHooks bool, mayDelete MayDelete, report func(string)) error {
 	controls, explain := c.controls(r, mayDelete, report)
@@ -80,7 +111,7 @@ func (c *Client) AwaitCRDs(ctx context.Context, crds []resource.ID) (versions []
 	err = c.retry(ctx, "wait for CRDs", isStartupError, func(ctx context.Context) (err error) {
 		versions, err = c.APIVersions(ctx)
 		if i := slices.IndexFunc(defined, func(version string) bool { return !slices.Contains(versions, version) }); i >= 0 && err == nil {
-			return fmt.Errorf("%s: %w", defined[i], errNoKind)
+			return notYetError{fmt.Errorf("%s: %w", defined[i], errNoKind)}
 		}
 		return err
 	})
@@ -98,11 +129,16 @@ const HopelessFor = 10 * time.Second
 func (c *Client) controls(r *Release, mayDelete MayDelete, report func(string)) (helm.Controls, func(context.Context, error) error) {
 	var waiting string
 	var hopelessSince time.Time
+	var stuck error // Helm replaces the error of a failed deletion with its own
 	controls := helm.Controls{
 		MayDelete: func(live *unstructured.Unstructured) bool {
-			at := resource.Object{APIVersion: live.GetAPIVersion(), Kind: live.GetKind(), Namespace: live.GetNamespace(), Name: live.GetName()}
 			owner := helm.ReleaseOf(live)
-			return (owner == "" || owner == r.namespace+"/"+r.name) && mayDelete(at.ID(), string(live.GetUID()))
+			return (owner == "" || owner == r.namespace+"/"+r.name) && mayDelete(identify(live).ID(), string(live.GetUID()))
+		},
+		AwaitDeletion: func(ctx context.Context, live *unstructured.Unstructured) error {
+			err := c.AwaitDeletion(ctx, identify(live).ID(), report)
+			stuck = cmp.Or(stuck, err)
+			return err
 		},
 		CheckHook: func(ctx context.Context, hook *unstructured.Unstructured) error {
 			found := c.hookState(ctx, hook)
@@ -127,6 +163,8 @@ func (c *Client) controls(r *Release, mayDelete MayDelete, report func(string)) 
 	}
 	return controls, func(ctx context.Context, err error) error {
 		switch {
+		case stuck != nil:
+			return stuck
 		case errors.Is(err, helm.ErrStale):
 			return fmt.Errorf("%w: %w", err, ErrMoved)
 		case err != nil && ctx.Err() != nil && waiting != "":
@@ -141,7 +179,7 @@ func (c *Client) controls(r *Release, mayDelete MayDelete, report func(string)) 
 // hookState returns the state of a hook's Job or Pod. It ignores errors, because Helm's own watch
 // decides whether the hook succeeds.
 func (c *Client) hookState(ctx context.Context, hook *unstructured.Unstructured) fact.Workload {
-	at := resource.Object{APIVersion: hook.GetAPIVersion(), Kind: hook.GetKind(), Namespace: hook.GetNamespace(), Name: hook.GetName()}
+	at := identify(hook)
 	_, live, _ := c.resolve(ctx, at.ID())
 	var pod corev1.Pod
 	switch {

@@ -90,7 +90,7 @@ func clusterScopedKinds(p *helm.Plan) func(*unstructured.Unstructured) bool {
 // namespaced object that sets no namespace gets the release's namespace. If that is "default", the
 // namespace stays empty, because kinstall's step IDs omit the default namespace.
 func (r *Release) locate(o *unstructured.Unstructured, clusterScoped func(*unstructured.Unstructured) bool) resource.Object {
-	located := resource.Object{APIVersion: o.GetAPIVersion(), Kind: o.GetKind(), Namespace: o.GetNamespace(), Name: o.GetName()}
+	located := identify(o)
 	if located.Namespace == "" && r.namespace != "default" && !clusterScoped(o) {
 		located.Namespace = r.namespace
 	}
@@ -157,14 +157,14 @@ func (c *Client) ObserveRelease(ctx context.Context, chart *helm.Chart, apiVersi
 	group.SetLimit(parallelObjects)
 	for i, o := range p.CRDs {
 		group.Go(func() (err error) {
-			r.CRDs[i], err = c.observeCRD(groupCtx, r.locate(o.Unstructured, scoped), o)
+			r.CRDs[i], err = c.observeCRD(groupCtx, r.locate(o.Unstructured, scoped), o, chart.Ignored(o.Unstructured))
 			return err
 		})
 	}
 	for i, o := range p.Objects {
 		group.Go(func() (err error) {
 			at := r.locate(o.Stable(), scoped)
-			if r.Objects[i], err = c.observeReleaseObject(groupCtx, at, o, p); err != nil || !at.Workload() || !r.Objects[i].Found.Exists {
+			if r.Objects[i], err = c.observeReleaseObject(groupCtx, at, o, p, chart.Ignored(o.Unstructured)); err != nil || !at.Workload() || !r.Objects[i].Found.Exists {
 				return err
 			}
 			found, err := c.Workload(groupCtx, at.ID().Name())
@@ -182,6 +182,9 @@ func (c *Client) ObserveRelease(ctx context.Context, chart *helm.Chart, apiVersi
 	}
 	for _, o := range p.HookObjects {
 		r.HookObjects = append(r.HookObjects, r.locate(o.Stable(), scoped).ID().Name())
+	}
+	if r.Replaced, err = c.replacedByHooks(ctx, r, p); err != nil {
+		r.Failed = err.Error()
 	}
 	return r, c.observeRemoved(ctx, r, p)
 }
@@ -203,9 +206,9 @@ func changes(found fact.Object) bool {
 	return !found.Exists || len(found.Differences) > 0 || found.Refused+found.Failed != ""
 }
 
-func (c *Client) observeCRD(ctx context.Context, at resource.Object, o helm.Object) (fact.ReleaseObject, error) {
+func (c *Client) observeCRD(ctx context.Context, at resource.Object, o helm.Object, ignore [][]string) (fact.ReleaseObject, error) {
 	want := inNamespace(o.Unstructured, at.Namespace)
-	found, err := c.check(ctx, objectCheck{want: want, manager: FieldManager, applied: func(live *unstructured.Unstructured) bool {
+	found, err := c.check(ctx, objectCheck{want: want, manager: FieldManager, ignore: ignore, applied: func(live *unstructured.Unstructured) bool {
 		return live.GetAnnotations()[resource.AppliedAnnotation] == resource.SHA256(encode(want.Object))
 	}})
 	result := fact.ReleaseObject{APIVersion: at.APIVersion, Kind: at.Kind, Namespace: at.Namespace, Name: at.Name}
@@ -216,8 +219,8 @@ func (c *Client) observeCRD(ctx context.Context, at resource.Object, o helm.Obje
 	return result, err
 }
 
-func (c *Client) observeReleaseObject(ctx context.Context, at resource.Object, o helm.Object, p *helm.Plan) (fact.ReleaseObject, error) {
-	check := objectCheck{want: inNamespace(o.Unstructured, at.Namespace), manager: helm.FieldManager, hide: p.Credentials}
+func (c *Client) observeReleaseObject(ctx context.Context, at resource.Object, o helm.Object, p *helm.Plan, ignore [][]string) (fact.ReleaseObject, error) {
+	check := objectCheck{want: inNamespace(o.Unstructured, at.Namespace), manager: helm.FieldManager, hide: p.Credentials, ignore: ignore}
 	check.applied = func(*unstructured.Unstructured) bool { return p.Action == "" }
 	if p.Action == "" {
 		check.adjust = func(live *unstructured.Unstructured) { check.want.Object = acceptInjected(check.want, live) }

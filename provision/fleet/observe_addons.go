@@ -96,8 +96,10 @@ func (f *Fleet) observeAddons(ctx context.Context, p *plan.Plan, observed plan.O
 		return err
 	}
 	leaving := map[string]bool{} // the UIDs of the objects that are removed from a release
+	deletes := len(objects) > 0
 	for i, release := range found {
 		if release != nil {
+			deletes = deletes || len(release.Live)+len(release.Replaced) > 0
 			putRelease(observed.Cluster, releases[i].Name, release)
 			for live := range maps.Values(release.Live) {
 				leaving[live.UID] = live.UID != ""
@@ -106,6 +108,9 @@ func (f *Fleet) observeAddons(ctx context.Context, p *plan.Plan, observed plan.O
 	}
 	if client == nil {
 		return apiErr
+	}
+	if deletes {
+		objects = append(objects, fact.Query{Kind: fact.KindDependents})
 	}
 	// An object may move from a Helm release to a plain manifest. Compare such an object again with
 	// Helm as its previous field manager, because applying the manifest takes over the fields that

@@ -28,7 +28,7 @@ func ManifestsOf(a *inventory.Addon) []string {
 
 // ReleaseOf returns the Helm release of an add-on that has a chart.
 func ReleaseOf(a *inventory.Addon) resource.Release {
-	return resource.Release{Namespace: cmp.Or(a.Namespace, "default"), Name: a.Name, Place: fmt.Sprintf("%s:%d", a.Block.Filename, a.Block.Start.Line)}
+	return resource.Release{Namespace: cmp.Or(a.Namespace, "default"), Name: a.Name, Place: fmt.Sprintf("%s:%d", a.Block.Filename, a.Block.Start.Line), Once: a.InstallOnce}
 }
 
 // addonFiles returns the manifests and charts of all add-ons.
@@ -93,6 +93,7 @@ func (c *Compiler) addons() {
 		if a.Chart != "" && !slices.Contains(builtinNamespaces, ReleaseOf(a).Namespace) {
 			namespace := object{"apiVersion": "v1", "kind": "Namespace", "metadata": map[string]any{"name": a.Namespace}}.resource()
 			namespace.Addon, namespace.Owner, namespace.IfOwned = true, a.Name, true // IfOwned is set because the chart may define this namespace too
+			namespace.Once = !slices.ContainsFunc(c.Inventory.Addons, func(b *inventory.Addon) bool { return b.Namespace == a.Namespace && !b.InstallOnce })
 			if other, ok := owned[Identify(namespace, false)]; !ok {
 				owned[Identify(namespace, false)], objects = namespace, append(objects, namespace)
 			} else if other.Owner != a.Name {
@@ -102,6 +103,23 @@ func (c *Compiler) addons() {
 		slices.SortStableFunc(objects, func(a, b resource.Object) int { return kindPriority(a) - kindPriority(b) })
 		c.addon(a.Name, objects, before, release...)
 	}
+}
+
+// AddonsBefore returns the names of the add-ons that an add-on depends on through `after`, directly
+// or indirectly.
+func AddonsBefore(inv *inventory.Inventory, addon string) []string {
+	names := []string{addon}
+	for _, a := range slices.Backward(inv.Addons) { // `after` can name only earlier add-ons
+		if !slices.Contains(names, a.Name) {
+			continue
+		}
+		for _, name := range a.After {
+			if !slices.Contains(names, name) {
+				names = append(names, name)
+			}
+		}
+	}
+	return names[1:]
 }
 
 // manifestObjectsOf returns the objects in an add-on's manifests, and adds them to the map "owned".
@@ -114,6 +132,7 @@ func (c *Compiler) manifestObjectsOf(a *inventory.Addon, owned map[ObjectIdentit
 		for _, o := range found {
 			r := o.resource()
 			r.Addon, r.Owner, r.Place = true, a.Name, fmt.Sprintf("%s:%d", path, o.line)
+			r.Once, r.Ignore = a.InstallOnce, a.IgnoredFields(r.Kind, r.Name)
 			r.SelfDeleting = r.Kind == "Job" && o.at("spec", "ttlSecondsAfterFinished") != nil
 			switch other, twice := owned[Identify(r, false)]; {
 			case !twice:
@@ -176,6 +195,8 @@ func AddonOf(r resource.Resource) string {
 		return r.Name
 	case resource.Gate:
 		return r.Addon
+	case resource.Addon:
+		return r.Name
 	}
 	return ""
 }

@@ -129,7 +129,7 @@ var (
 	phaseAddons = &Phase{
 		Title: "add-ons", name: "addons", Changes: "the network policy controller, and the objects of `addon` blocks", Check: "their pods are ready",
 		gates: []resource.CheckKind{resource.CheckAddon},
-		kinds: []resource.Kind{resource.KindRelease},
+		kinds: []resource.Kind{resource.KindRelease, resource.KindAddon},
 	}
 	phaseSteps = &Phase{
 		Title: "steps", Changes: "packages, files, units and commands of `step` blocks; a step with `before` belongs to the preparation phase", Check: "each unit is running before the next host is changed",

@@ -1,0 +1,248 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// handoverStage returns resource.Installing, resource.HandedOver or "" for an add-on.
+func (p *Plan) handoverStage(observed Observed, addon string) string {
+	record, _ := p.clusterRecord(observed, resource.Addon{Name: addon}.ID())
+	return record.Content
+}
+
+// addRecords adds a step for the record of each `addon` and `removed` block.
+func (j *addonJudge) addRecords() {
+	add := func(a resource.Addon, after ...StepID) {
+		change, _ := a.Diff(fact.Set{}) // never fails
+		j.Items, j.expanded[a.ID()] = append(j.Items, Item{Step: &Step{Host: Cluster, Resource: a, After: after, Block: model.BlockAddon}, Change: &change}), true
+	}
+	inv := j.Plan.Inventory
+	for _, a := range inv.Addons {
+		record := resource.Addon{Name: a.Name, After: component.AddonsBefore(inv, a.Name), Images: a.Images, Timeout: a.Timeout, Once: a.InstallOnce}
+		switch gate := component.AddonGate(a.Name, nil).ID(); {
+		case !j.Plan.index().Has(Cluster, gate): // -limit may exclude the add-ons
+		case a.InstallOnce:
+			add(record, NewStepID(Cluster, gate))
+		default:
+			add(record)
+		}
+	}
+	for _, a := range inv.RemovedAddons {
+		if !j.Plan.limited {
+			add(resource.Addon{Name: a.Name, Removed: true})
+		}
+	}
+}
+
+// leaveAlone cancels the changes of add-ons that have install_once, and returns the canceled steps.
+// After the handover, nothing changes. Before the first installation begins, only missing objects
+// are created, because the cluster may have the add-on already. An installation that has failed is
+// repeated in full, so that a corrected inventory takes effect.
+func (j *addonJudge) leaveAlone() map[*Step]bool {
+	stages, left := map[string]string{}, map[*Step]bool{}
+	for _, a := range j.Plan.Inventory.Addons {
+		if stage := j.Plan.handoverStage(j.Observed, a.Name); a.InstallOnce && stage != resource.Installing {
+			stages[a.Name] = stage
+		}
+	}
+	for _, item := range j.Items {
+		stage, once := stages[AddonOf(item.Step.Resource)]
+		if !once {
+			continue
+		}
+		switch r := item.Step.Resource.(type) {
+		case resource.Object:
+			found, _ := j.Observed.Cluster.Object(r.ID().Name())
+			r.IfMissing = r.Once
+			item.Step.Resource, left[item.Step] = r, r.Once && (stage == resource.HandedOver || found.Exists)
+		case resource.Release:
+			found, _ := j.Observed.Cluster.Release(r.ID().Name())
+			r.IfMissing = true
+			item.Step.Resource, left[item.Step] = r, stage == resource.HandedOver || r.LeftAlone(found)
+		case resource.Gate:
+			if stage == resource.HandedOver {
+				r.Asks = nil // the new owner may have replaced the workloads
+				item.Step.Resource = r
+			}
+		}
+		if left[item.Step] {
+			*item.Change = resource.Change{Action: resource.NoOp}
+		}
+	}
+	return left
+}
+
+// announceHandovers makes each pending handover a change of the plan.
+func (j *addonJudge) announceHandovers() {
+	recorded := j.recordedAddons()
+	for _, item := range j.Items {
+		a, ok := item.Step.Resource.(resource.Addon)
+		if !ok {
+			continue
+		}
+		record, _ := j.Plan.clusterRecord(j.Observed, a.ID())
+		if a.Removed {
+			item.Change.Record.Images = record.Images
+		}
+		if !a.Once && !a.Removed || record.Content == resource.HandedOver {
+			continue
+		}
+		action, text := resource.Update, "kinstall stops managing it; its objects and Helm history stay"
+		if a.Once && j.changed[a.Name] {
+			action, text = resource.Create, "installed once; kinstall then stops managing it"
+		}
+		if a.Once || recorded[a.Name] || recorded[""] {
+			item.Change.Action, item.Change.Reasons = action, []resource.Reason{{Cause: resource.Intent, Text: text}}
+		}
+	}
+}
+
+// recordedAddons returns the names of the add-ons that the state files list. The name is "" for the
+// objects that an earlier version of kinstall recorded without their add-on.
+func (j *addonJudge) recordedAddons() map[string]bool {
+	names := map[string]bool{}
+	for id, record := range j.Plan.index().ClusterState(j.Observed).Resources {
+		if orphan := (resource.Orphan{Was: resource.ID(id), Record: *record}); orphan.OfAddon() && !isPolicyController(orphan) {
+			names[record.Addon] = true
+		}
+	}
+	return names
+}
+
+// handedOver reports whether an orphan belongs to an add-on that kinstall no longer manages. The
+// orphan is then forgotten instead of deleted. An orphan whose add-on is unknown is forgotten if
+// any handover is under way, because it may belong to that add-on.
+func (j *addonJudge) handedOver(orphan resource.Orphan) bool {
+	if !orphan.OfAddon() || isPolicyController(orphan) {
+		return false
+	}
+	name := orphan.Record.Addon
+	for _, item := range j.Items {
+		if a, ok := item.Step.Resource.(resource.Addon); ok && (a.Name == name || name == "" && item.Change.Changes()) {
+			return a.Once || a.Removed
+		}
+	}
+	return j.Plan.handoverStage(j.Observed, name) != "" // a host that missed the handover still has the old records
+}
+
+// keepsImage returns a function that reports whether an image belongs to an add-on that was handed
+// over. In an air-gapped cluster, the add-on's pods could not start without it.
+func (j *addonJudge) keepsImage() func(reference string) bool {
+	var kept []string
+	records, all := j.Plan.index().ClusterState(j.Observed), false
+	for _, record := range records.Resources {
+		if record.Content == resource.HandedOver || record.Content == resource.Installing {
+			kept = append(kept, record.Images...)
+		}
+	}
+	for item, a := range changesOfType[resource.Addon](j.Delta) {
+		_, recorded := records.Record(string(a.ID())) // earlier versions of kinstall did not record the images
+		kept, all = append(kept, item.Change.Record.Images...), all || a.Removed && !recorded
+	}
+	return func(reference string) bool { return all || slices.Contains(kept, reference) }
+}
+
+// checkRemovedNames refuses a `removed` block with an unknown name while another add-on is
+// uninstalled. The name is probably a typo, and the user wants to keep that other add-on.
+func (j *addonJudge) checkRemovedNames() {
+	recorded := j.recordedAddons()
+	for _, removed := range j.Plan.Inventory.RemovedAddons {
+		for _, orphan := range changesOfType[resource.Orphan](j.Delta) {
+			name := orphan.Record.Addon
+			if !recorded[removed.Name] && name != "" && !isPolicyController(orphan) && !j.expanded[resource.Addon{Name: name}.ID()] {
+				j.Problems = append(j.Problems, Problem{Host: Cluster,
+					Summary: fmt.Sprintf("a removed block names the unknown add-on %s, and the plan uninstalls add-on %s", removed.Name, name),
+					Hint:    "correct the name in the removed block, or delete that block"})
+				break
+			}
+		}
+	}
+}
+
+// A ContestedAddon is an add-on that kinstall manages, although another tool or person has taken it
+// over.
+type ContestedAddon struct {
+	Name    string
+	Summary string // says who has taken it over
+	Changes bool   // true if the delta changes or deletes what was taken over
+}
+
+const contestedHint = "to leave it to them, set install_once = true, or replace the addon block with `removed %q {}`. To take it back, apply with -allow-revert"
+
+// ContestedAddons returns the add-ons that Flux, Argo CD or `helm upgrade` has taken over. An apply
+// that changes one of them needs -allow-revert.
+func (d *Delta) ContestedAddons() []ContestedAddon {
+	all := map[string]ContestedAddon{}
+	for _, item := range d.Items {
+		name, by := d.takenOverBy(item)
+		if known, seen := all[name]; by != "" && (!seen || !known.Changes && item.Change.Changes()) {
+			all[name] = ContestedAddon{name, fmt.Sprintf("add-on %s was taken over by %s", name, by), item.Change.Changes()}
+		}
+	}
+	return slices.SortedFunc(maps.Values(all), func(a, b ContestedAddon) int { return cmp.Compare(a.Name, b.Name) })
+}
+
+// takenOverBy returns the add-on of an item, and who has taken over its object or release, or "".
+func (d *Delta) takenOverBy(item Item) (addon, by string) {
+	switch r := item.Step.Resource.(type) {
+	case resource.Object:
+		if r.Place != "" && (item.Change.Changes() || !r.Once && r.Kind != "Namespace" && !r.IfOwned) {
+			return r.Owner, d.objects[item.Step.ID()].GitOps
+		}
+	case resource.Release:
+		if found, err := d.Observed.Cluster.Release(r.ID().Name()); err == nil && (item.Change.Changes() || !r.Once) {
+			record, _ := d.Plan.clusterRecord(d.Observed, r.ID())
+			return r.Name, ReleaseOwner(found, record.Content)
+		}
+	case resource.Orphan:
+		if !r.OfAddon() || !item.Change.Changes() {
+			break
+		}
+		found, _ := d.Observed.Cluster.Release(r.Was.Name())
+		live, _ := d.Observed.Cluster.LiveObject(r.Was.Name())
+		return cmp.Or(r.Record.Addon, r.Was.Name()), cmp.Or(live.GitOps, ReleaseOwner(found, r.Record.Content))
+	}
+	return "", ""
+}
+
+// ReleaseOwner returns who has taken over a Helm release from kinstall, or "". The second argument
+// is the release's recorded fingerprint.
+func ReleaseOwner(found fact.Release, recorded string) string {
+	for _, o := range found.Objects {
+		if o.Found != nil && o.Found.GitOps != "" && o.Kind != "Namespace" {
+			return o.Found.GitOps
+		}
+	}
+	if found.ChangedElsewhere(recorded) {
+		return fmt.Sprintf("another Helm client, which deployed revision %d (%s)", found.Revision, found.Installed)
+	}
+	return ""
+}
+
+// reportContested warns about the contested add-ons that the delta does not change. Destructive
+// reports the others.
+func (j *addonJudge) reportContested() {
+	for _, c := range j.ContestedAddons() {
+		if !c.Changes {
+			j.Risks = append(j.Risks, Problem{Host: Cluster, Summary: c.Summary, Hint: fmt.Sprintf(contestedHint, c.Name)})
+		}
+	}
+}
+
+func (d *Delta) revertedAddons() []DestructiveChange {
+	var all []DestructiveChange
+	for _, c := range d.ContestedAddons() {
+		if c.Changes {
+			all = append(all, DestructiveChange{ImpactDisruption, c.Summary + ", and this plan undoes that", fmt.Sprintf(contestedHint, c.Name)})
+		}
+	}
+	return all
+}
