@@ -103,7 +103,7 @@ test-operations: build ## test teams, lost keys, dangerous edits, etcd failures,
 
 .PHONY: test-addons
 test-addons: export KINSTALL_TESTS = addons
-test-addons: build ## test add-ons, custom steps, bundles and mirror hosts; requires micromamba (20 minutes)
+test-addons: build ## test add-ons, custom steps, bundles and mirror hosts; requires micromamba and gcc (30 minutes)
 	$(E2E) -run '^TestAddons' ./provision
 	$(E2E) -run '^Test(Addons.*|ReadyAddons|Steps|Offline.*|LargeSite)$$' ./e2e
 

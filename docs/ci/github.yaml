@@ -23,6 +23,7 @@ jobs:
       pull-requests: write
     steps:
       - uses: actions/checkout@v4
+        with: { fetch-depth: 0 }
       - run: |
           kinstall validate inventory.hcl
           kinstall recover inventory.hcl
@@ -38,6 +39,7 @@ jobs:
     runs-on: [self-hosted, kinstall]
     steps:
       - uses: actions/checkout@v4
+        with: { fetch-depth: 0 }
       - run: |
           kinstall recover inventory.hcl
           kinstall plan inventory.hcl -out cluster.plan
@@ -57,6 +59,7 @@ jobs:
     concurrency: cluster
     steps:
       - uses: actions/checkout@v4
+        with: { fetch-depth: 0 }
       - uses: actions/download-artifact@v4
         with:
           name: plan
@@ -69,6 +72,7 @@ jobs:
     runs-on: [self-hosted, kinstall]
     steps:
       - uses: actions/checkout@v4
+        with: { fetch-depth: 0 }
       - run: |
           kinstall recover inventory.hcl
           kinstall plan inventory.hcl -detailed-exitcode

@@ -3,6 +3,9 @@
 # "kinstall recover" fetches pki/ and the lock file from the cluster, so no job commits anything.
 stages: [plan, apply]
 
+variables:
+  GIT_DEPTH: "0"
+
 default:
   tags: [kinstall] # runners that can reach the hosts; allow them only for protected branches and members' merge requests
 
