@@ -22,7 +22,11 @@ func (p *Plan) handoverStage(observed Observed, addon string) string {
 func (j *addonJudge) addRecords() {
 	add := func(a resource.Addon, after ...StepID) {
 		change, _ := a.Diff(fact.Set{}) // never fails
-		j.Items, j.expanded[a.ID()] = append(j.Items, Item{Step: &Step{Host: Cluster, Resource: a, After: after, Block: model.BlockAddon}, Change: &change}), true
+		step := &Step{Host: Cluster, Resource: a, After: after}
+		if a.Once || a.Removed { // only a handover can appear in the plan
+			step.Block = model.BlockAddon
+		}
+		j.Items, j.expanded[a.ID()] = append(j.Items, Item{Step: step, Change: &change}), true
 	}
 	inv := j.Plan.Inventory
 	for _, a := range inv.Addons {

@@ -74,14 +74,20 @@ func (e *Executor) writeClaims(ctx context.Context) error {
 	return err
 }
 
-// addonTimeout returns the add-on's scaled timeout, or -step-timeout if that is shorter.
-func (e *Executor) addonTimeout(addon string) time.Duration {
-	limit := gateTimeout
-	for _, item := range e.delta.Items {
-		if removed, ok := item.Step.Resource.(resource.Orphan); ok && removed.Was == (resource.Addon{Name: addon}).ID() {
-			limit = cmp.Or(removed.Record.Timeout, limit)
+// removedAddons returns the records of the add-ons whose blocks are gone, by name.
+func removedAddons(delta *plan.Delta) map[string]fact.Record {
+	records := map[string]fact.Record{}
+	for _, item := range delta.Items {
+		if orphan, ok := item.Step.Resource.(resource.Orphan); ok && orphan.Was.Kind() == resource.KindAddon {
+			records[orphan.Was.Name()] = orphan.Record
 		}
 	}
+	return records
+}
+
+// addonTimeout returns the add-on's scaled timeout, or -step-timeout if that is shorter.
+func (e *Executor) addonTimeout(addon string) time.Duration {
+	limit := cmp.Or(e.removedAddons[addon].Timeout, gateTimeout)
 	for _, a := range e.Fleet.Inventory.Addons {
 		if a.Name == addon {
 			limit = cmp.Or(a.Timeout, limit)

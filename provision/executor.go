@@ -48,11 +48,12 @@ type Executor struct {
 	reachableLimit time.Duration
 
 	// The fields destructive and contested hold what the plan has announced. Deferred steps check them.
-	destructive []plan.DestructiveChange
-	contested   []plan.ContestedAddon
-	redact      func(string) string // hides the delta's secrets in a message
-	notify      sync.Mutex
-	progress    map[string]*hostProgress
+	destructive   []plan.DestructiveChange
+	contested     []plan.ContestedAddon
+	removedAddons map[string]fact.Record
+	redact        func(string) string // hides the delta's secrets in a message
+	notify        sync.Mutex
+	progress      map[string]*hostProgress
 
 	clientMu sync.Mutex
 	client   *cluster.Client
@@ -113,7 +114,7 @@ func (e *Executor) Apply(ctx context.Context, delta *plan.Delta) (*Report, error
 	e.hosts.Clear()
 	e.releases.Clear()
 	e.claimsWritten, e.redact = false, delta.Redactor()
-	e.destructive, e.contested = delta.Destructive(), delta.ContestedAddons()
+	e.destructive, e.contested, e.removedAddons = delta.Destructive(), delta.ContestedAddons(), removedAddons(delta)
 	if err := e.checkLocal(ctx); err != nil && ctx.Err() == nil {
 		return nil, err
 	}
