@@ -3,6 +3,7 @@ package provision
 import (
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 
@@ -13,7 +14,7 @@ import (
 
 func objectCanaries(t *testing.T, w *addonWorld) {
 	for seed := range uint64(6) {
-		canaries, write := redact.NewCanaries(seed), w.manifest
+		canaries, write := redact.Canaries{IntN: rand.New(rand.NewPCG(seed, 0)).IntN}, w.manifest
 		if seed%2 == 0 {
 			write = w.chart
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"strings"
 	"testing"
@@ -21,7 +22,7 @@ import (
 // logs. Package provision does the same for Kubernetes objects.
 func TestNoCanaryInAnyOutput(t *testing.T) {
 	for seed := range uint64(8) {
-		source, th := redact.NewCanaries(seed), newTestHarness(t)
+		source, th := redact.Canaries{IntN: rand.New(rand.NewPCG(seed, 0)).IntN}, newTestHarness(t)
 		quoted := source.Value() // a daemon quotes this value without its name
 		file := resource.File{Path: "/etc/app.conf", Content: source.File() + "token = " + quoted + "\n"}
 		command := resource.Command{Name: "login", Script: source.File()}

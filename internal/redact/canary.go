@@ -3,7 +3,6 @@ package redact
 import (
 	"encoding/base64"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 )
 
@@ -17,11 +16,8 @@ func HasCanary(text string) bool {
 }
 
 // Canaries generates texts and objects that contain a marked secret, for the tests that search
-// kinstall's output. It generates the same sequence for the same seed.
-type Canaries struct{ random *rand.Rand }
-
-// NewCanaries returns a generator.
-func NewCanaries(seed uint64) Canaries { return Canaries{rand.New(rand.NewPCG(seed, 0))} }
+// kinstall's output.
+type Canaries struct{ IntN func(n int) int }
 
 var (
 	canaryNames = strings.Fields(`password db-password PGPASSWORD admin_pass passphrase token API_TOKEN bearerToken rfc2136-tsig-secret client_secret
@@ -44,14 +40,14 @@ var (
 
 // Value returns a secret.
 func (s Canaries) Value() string {
-	return fmt.Sprintf("%s%dx%x", canaryMark, s.random.IntN(10), s.random.Uint32())
+	return fmt.Sprintf("%s%dx%x", canaryMark, s.IntN(10), s.IntN(1<<30))
 }
 
 // Name returns the name of a credential.
-func (s Canaries) Name() string { return canaryNames[s.random.IntN(len(canaryNames))] }
+func (s Canaries) Name() string { return canaryNames[s.IntN(len(canaryNames))] }
 
 func (s Canaries) fill(shapes ...string) string {
-	return strings.NewReplacer("NAME", s.Name(), "VALUE", s.Value()).Replace(shapes[s.random.IntN(len(shapes))])
+	return strings.NewReplacer("NAME", s.Name(), "VALUE", s.Value()).Replace(shapes[s.IntN(len(shapes))])
 }
 
 // Line returns an argument, an error message or a line of a log.

@@ -2,13 +2,14 @@ package redact
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"testing"
 )
 
 func TestNoCanarySurvives(t *testing.T) {
 	var none Set
 	for seed := range uint64(300) {
-		source := NewCanaries(seed)
+		source := Canaries{IntN: rand.New(rand.NewPCG(seed, 0)).IntN}
 		check := func(input any, outputs ...any) {
 			t.Helper()
 			if shown := fmt.Sprint(outputs...); HasCanary(shown) {
