@@ -70,12 +70,21 @@ lab: build ## boot four lab machines and install a cluster on them
 lab-down: build ## remove the lab's machines, and keep the caches
 	bin/lab down
 
+# Runs go test, and reports the tests that are skipped without an accepted reason.
+TEST := set -o pipefail && $(GO) test -json
+REPORT := go run ./cmd/internal/testreport
+PROGRAMS := $(CURDIR)/bin/programs
+
 .PHONY: test
-test: build ## run unit and integration tests, and test the life cycle of one cluster (30 minutes)
-	$(GO) test -timeout 30m $$(go list ./... | grep -v '/e2e$$')
-	KINSTALL_TESTS=addons; export KINSTALL_TESTS; $(GO) test -timeout 60m -count 1 -run '^TestAddonsWithAPIServer$$' ./provision
+test: build ## run unit and integration tests, and test the life cycle of one cluster (35 minutes)
+	@# If the components can't be built here, the tests that need them are skipped.
+	if . .ci/go-toolchain && bin/lab components -programs '$(PROGRAMS)'; then \
+		export KINSTALL_ETCD='$(PROGRAMS)/etcd' KINSTALL_KUBE_APISERVER='$(PROGRAMS)/kube-apiserver' KINSTALL_COREDNS='$(PROGRAMS)/coredns'; \
+	fi; \
+	$(TEST) -timeout 30m -skip '^TestAddonsWithAPIServer$$' $$(go list ./... | grep -v '/e2e$$') | $(REPORT)
+	export KINSTALL_TESTS=addons; $(TEST) -timeout 60m -count 1 -run '^TestAddonsWithAPIServer$$' ./provision | $(REPORT)
 	@# The end-to-end tests measure durations, so they run alone.
-	$(GO) test -timeout 60m -count 1 -v ./e2e
+	$(TEST) -timeout 60m -count 1 ./e2e | $(REPORT) -v
 
 # Runs the end-to-end tests that "make test" skips; see partOf in e2e.
 E2E := $(GO) test -timeout 180m -count 1 -v

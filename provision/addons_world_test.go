@@ -1,11 +1,9 @@
 package provision
 
 import (
-	"archive/tar"
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -17,9 +15,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/google/go-containerregistry/pkg/v1/mutate"
-	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
 	"github.com/kinstall/kinstall/e2e/components"
 	"github.com/kinstall/kinstall/plan"
@@ -64,7 +59,7 @@ func check[T any](t failer) func(T, error) T {
 func newAddonWorld(t *testing.T) *addonWorld {
 	t.Helper()
 	if parts := strings.Split(os.Getenv("KINSTALL_TESTS"), ","); runtime.GOOS+"/"+runtime.GOARCH != "linux/amd64" || !slices.Contains(parts, "addons") && !slices.Contains(parts, "all") {
-		t.Skip("needs the lab's components; make test and make test-addons run it")
+		t.Skip("part of make test-addons")
 	}
 	w := &addonWorld{dir: t.TempDir(), host: newHost(t), address: fmt.Sprintf("127.%d.%d.2", 1+rand.IntN(250), rand.IntN(250))}
 	mirror, err := w.builder(t).Build(t.Context())
@@ -91,9 +86,9 @@ func newAddonWorld(t *testing.T) *addonWorld {
 	certificate, key = issue(resource.Certificate{CommonName: "admin", Client: true, Organization: []string{"system:masters"}})
 	w.put(t, "admin.conf", string(pki.Kubeconfig("test", "https://"+net.JoinHostPort(w.address, "6443"), "", "", ca, certificate, key)))
 
-	versions := components.Default()
-	w.run(t, "tar", "--strip-components=1", "-xf", filepath.Join(w.mirror.Dir, fmt.Sprintf("github.com/etcd-io/etcd/releases/download/v%[1]s/etcd-v%[1]s-linux-amd64.tar.gz", versions.Etcd)))
-	w.extract(t, w.kubernetes("kube-apiserver.tar"), "kube-apiserver")
+	if err := w.mirror.ExtractPrograms(w.dir); err != nil {
+		t.Fatal(err)
+	}
 	client, peer := "http://"+w.address+":2379", "http://"+w.address+":2380"
 	w.start(t, "./etcd", "--listen-client-urls", client, "--advertise-client-urls", client, "--listen-peer-urls", peer,
 		"--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer, "--unsafe-no-fsync")
@@ -118,25 +113,6 @@ func (w *addonWorld) builder(t *testing.T) *components.Builder {
 
 func (w *addonWorld) kubernetes(file string) string {
 	return filepath.Join(w.mirror.Dir, "dl.k8s.io/release/v"+components.Default().Kubernetes+"/bin/linux/amd64", file)
-}
-
-// extract copies one executable out of a container image archive.
-func (w *addonWorld) extract(t *testing.T, archive, program string) {
-	t.Helper()
-	image, err := tarball.ImageFromPath(archive, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	files := mutate.Extract(image)
-	defer files.Close()
-	for reader := tar.NewReader(files); ; {
-		if filepath.Base(check[*tar.Header](t)(reader.Next()).Name) == program {
-			if err := os.WriteFile(filepath.Join(w.dir, program), check[[]byte](t)(io.ReadAll(reader)), 0o755); err != nil {
-				t.Fatal(err)
-			}
-			return
-		}
-	}
 }
 
 func (w *addonWorld) command(name string, args ...string) *exec.Cmd {

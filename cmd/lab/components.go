@@ -21,7 +21,7 @@ func newBuilder(c *cli.Context) *components.Builder {
 func componentsCommand() *cli.Command {
 	return &cli.Command{
 		Name: "components", Usage: "build the cluster components into a local mirror",
-		UsageText: "lab components [-flannel] [-kubernetes VERSION]",
+		UsageText: "lab components [-flannel] [-kubernetes VERSION] [-programs DIR]",
 		Description: `Builds Kubernetes, etcd, containerd, the CNI plugins and CoreDNS from their Go
 modules, and takes runc and the toolbox from Debian packages. The mirror is a
 directory with the layout of the official download locations. An inventory uses
@@ -30,13 +30,17 @@ runs build only the components that have changed.`,
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "flannel", Usage: "also build flannel (requires gcc)"},
 			&cli.StringFlag{Name: "kubernetes", Usage: "also build this `VERSION` of Kubernetes, for upgrade tests (such as " + components.PreviousKubernetes + ")"},
+			&cli.StringFlag{Name: "programs", Usage: "copy the binaries etcd, kube-apiserver and coredns to `DIR`, for tests that need no machine"},
 		},
 		Action: func(c *cli.Context) error {
 			if c.NArg() != 0 {
 				return errors.New("components: takes no arguments")
 			}
 			builder := newBuilder(c)
-			_, err := builder.Build(c.Context)
+			mirror, err := builder.Build(c.Context)
+			if dir := c.String("programs"); err == nil && dir != "" {
+				err = mirror.ExtractPrograms(dir)
+			}
 			if err == nil && c.Bool("flannel") {
 				_, err = builder.BuildFlannel(c.Context)
 			}

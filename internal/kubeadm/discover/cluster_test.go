@@ -111,6 +111,9 @@ func (c *testCluster) addHost(name, address string) *testHost {
 // text of config continues kubeadm's ClusterConfiguration. The files exist on all control-plane nodes.
 func newCluster(t *testing.T, minor string, masters int, config string, files map[string]string) *testCluster {
 	found, _ := filepath.Glob(filepath.Join(must(os.UserCacheDir()), "kinstall/lab/mirror/dl.k8s.io/release/v"+minor+".*/bin/linux/amd64/kubeadm"))
+	if len(found) == 0 && minor == "1.36" { // `make test` builds only the default version
+		t.Skip("part of make test-import")
+	}
 	if len(found) == 0 || os.Getuid() != 0 {
 		t.Skip("needs root, and kubeadm in the lab's mirror")
 	}

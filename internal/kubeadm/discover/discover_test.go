@@ -90,7 +90,7 @@ const webhook = "apiVersion: v1\nkind: Config\ncurrent-context: c\ncontexts: [{n
 	"clusters: [{name: c, cluster: {server: 'https://hook.example.com', certificate-authority: /etc/kubernetes/pki/ca.crt}}]\nusers: [{name: u, user: {token: hunter2}}]\n"
 
 func TestCustomizedCluster(t *testing.T) {
-	c := newCluster(t, "1.36", 3, `clusterName: prod
+	c := newCluster(t, "1.37", 3, `clusterName: prod
 controlPlaneEndpoint: api.example.com:8443
 networking: {podSubnet: 10.244.0.0/16, serviceSubnet: 172.20.0.0/16, dnsDomain: corp.internal}
 etcd: {local: {dataDir: /srv/etcd, extraArgs: [{name: quota-backend-bytes, value: "4294967296"}, {name: listen-metrics-urls, value: "http://0.0.0.0:2381"}]}}
@@ -174,7 +174,7 @@ conntrack: {maxPerCore: 0, tcpCloseWaitTimeout: 0s}
 }
 
 func TestAllFindingsAtOnce(t *testing.T) {
-	c := newCluster(t, "1.36", 2, podSubnet+`imageRepository: registry.example.com/k8s
+	c := newCluster(t, "1.37", 2, podSubnet+`imageRepository: registry.example.com/k8s
 controlPlaneEndpoint: 10.0.0.10
 etcd: {local: {serverCertSANs: [etcd.example.com]}}
 apiServer:
@@ -256,7 +256,7 @@ func TestNodeAddressIsNotAdvertised(t *testing.T) {
 }
 
 func TestCgroupDriversDiffer(t *testing.T) {
-	c := newCluster(t, "1.36", 1, podSubnet, nil)
+	c := newCluster(t, "1.37", 1, podSubnet, nil)
 	c.nodes[1].Status.NodeInfo.ContainerRuntimeVersion = "containerd://1.7.24"
 	c.hosts["w1"].replace("etc/containerd/config.toml", "SystemdCgroup = true", "")
 	check(t, must(c.read("")), []string{"runtime.version", "The kubelet uses the cgroup driver systemd, but containerd uses cgroupfs"})
@@ -283,7 +283,7 @@ func TestContainerdDefaultsAreOmitted(t *testing.T) {
 	if len(archives) == 0 {
 		t.Skip("needs containerd in the lab's mirror")
 	}
-	c := newCluster(t, "1.36", 1, podSubnet, nil)
+	c := newCluster(t, "1.37", 1, podSubnet, nil)
 	dir := t.TempDir()
 	must(exec.Command("tar", "-C", dir, "-xzf", archives[0], "bin/containerd").Output())
 	defaults := string(must(exec.Command(dir+"/bin/containerd", "config", "default").Output()))
@@ -298,14 +298,14 @@ func TestContainerdDefaultsAreOmitted(t *testing.T) {
 
 // The comparison with the compiled plan finds a value that is lost after the conversion.
 func TestLostValueIsReported(t *testing.T) {
-	c := newCluster(t, "1.36", 1, podSubnet+"apiServer: {extraArgs: [{name: max-requests-inflight, value: '800'}]}\n", nil)
+	c := newCluster(t, "1.37", 1, podSubnet+"apiServer: {extraArgs: [{name: max-requests-inflight, value: '800'}]}\n", nil)
 	c.hosts["w1"].write("var/lib/kubelet/config.yaml", c.hosts["w1"].read("var/lib/kubelet/config.yaml")+"maxPods: 50\n")
 	r := must(c.read("api_server { args = { v = 2 } }\nhost \"w1\" {\n kubelet { settings = {} }\n}\n"))
 	check(t, r, []string{"api_server.args.max-requests-inflight", "kubelet.settings.maxPods"})
 }
 
 func TestUnsupportedNodes(t *testing.T) {
-	c := newCluster(t, "1.36", 1, podSubnet, nil)
+	c := newCluster(t, "1.37", 1, podSubnet, nil)
 	c.nodes[0].Status.NodeInfo.ContainerRuntimeVersion = "cri-o://1.36.0"
 	c.nodes[1].Status.NodeInfo.KubeletVersion = "v1.30.4"
 	if _, err := c.read(""); err == nil || !strings.Contains(err.Error(), "CRI-O") || !strings.Contains(err.Error(), "v1.30.4 is not supported") {
