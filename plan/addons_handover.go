@@ -1,9 +1,7 @@
 package plan
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/kinstall/kinstall/plan/fact"
@@ -58,6 +56,13 @@ func (j *addonJudge) leaveAlone() map[*Step]bool {
 		}
 	}
 	for _, item := range j.Items {
+		if name := AddonOf(item.Step.Resource); j.hasNewOwner(item.Step.Resource) {
+			if _, once := stages[name]; once {
+				stages[name] = resource.HandedOver
+			}
+		}
+	}
+	for _, item := range j.Items {
 		stage, once := stages[AddonOf(item.Step.Resource)]
 		if !once {
 			continue
@@ -82,6 +87,20 @@ func (j *addonJudge) leaveAlone() map[*Step]bool {
 		}
 	}
 	return left
+}
+
+// hasNewOwner reports whether a GitOps tool reconciles an object or a release. That tool may have
+// deleted other objects of the add-on on purpose, so kinstall must not create them.
+func (j *addonJudge) hasNewOwner(r resource.Resource) bool {
+	switch r := r.(type) {
+	case resource.Object:
+		found, _ := j.Observed.Cluster.Object(r.ID().Name())
+		return found.GitOps != "" && r.Kind != "Namespace"
+	case resource.Release:
+		found, _ := j.Observed.Cluster.Release(r.ID().Name())
+		return gitOpsOwner(found) != ""
+	}
+	return false
 }
 
 // announceHandovers makes each pending handover a change of the plan.
@@ -169,84 +188,4 @@ func (j *addonJudge) checkRemovedNames() {
 			}
 		}
 	}
-}
-
-// A ContestedAddon is an add-on that kinstall manages, although another tool or person has taken it
-// over.
-type ContestedAddon struct {
-	Name    string
-	Summary string // says who has taken it over
-	Changes bool   // true if the delta changes or deletes what was taken over
-}
-
-const contestedHint = "to leave it to them, set install_once = true, or replace the addon block with `removed %q {}`. To take it back, apply with -allow-revert"
-
-// ContestedAddons returns the add-ons that Flux, Argo CD or `helm upgrade` has taken over. An apply
-// that changes one of them needs -allow-revert.
-func (d *Delta) ContestedAddons() []ContestedAddon {
-	all := map[string]ContestedAddon{}
-	for _, item := range d.Items {
-		name, by := d.takenOverBy(item)
-		if known, seen := all[name]; by != "" && (!seen || !known.Changes && item.Change.Changes()) {
-			all[name] = ContestedAddon{name, fmt.Sprintf("add-on %s was taken over by %s", name, by), item.Change.Changes()}
-		}
-	}
-	return slices.SortedFunc(maps.Values(all), func(a, b ContestedAddon) int { return cmp.Compare(a.Name, b.Name) })
-}
-
-// takenOverBy returns the add-on of an item, and who has taken over its object or release, or "".
-func (d *Delta) takenOverBy(item Item) (addon, by string) {
-	switch r := item.Step.Resource.(type) {
-	case resource.Object:
-		if r.Place != "" && (item.Change.Changes() || !r.Once && r.Kind != "Namespace" && !r.IfOwned) {
-			return r.Owner, d.objects[item.Step.ID()].GitOps
-		}
-	case resource.Release:
-		if found, err := d.Observed.Cluster.Release(r.ID().Name()); err == nil && (item.Change.Changes() || !r.Once) {
-			record, _ := d.Plan.clusterRecord(d.Observed, r.ID())
-			return r.Name, ReleaseOwner(found, record.Content)
-		}
-	case resource.Orphan:
-		if !r.OfAddon() || !item.Change.Changes() {
-			break
-		}
-		found, _ := d.Observed.Cluster.Release(r.Was.Name())
-		live, _ := d.Observed.Cluster.LiveObject(r.Was.Name())
-		return cmp.Or(r.Record.Addon, r.Was.Name()), cmp.Or(live.GitOps, ReleaseOwner(found, r.Record.Content))
-	}
-	return "", ""
-}
-
-// ReleaseOwner returns who has taken over a Helm release from kinstall, or "". The second argument
-// is the release's recorded fingerprint.
-func ReleaseOwner(found fact.Release, recorded string) string {
-	for _, o := range found.Objects {
-		if o.Found != nil && o.Found.GitOps != "" && o.Kind != "Namespace" {
-			return o.Found.GitOps
-		}
-	}
-	if found.ChangedElsewhere(recorded) {
-		return fmt.Sprintf("another Helm client, which deployed revision %d (%s)", found.Revision, found.Installed)
-	}
-	return ""
-}
-
-// reportContested warns about the contested add-ons that the delta does not change. Destructive
-// reports the others.
-func (j *addonJudge) reportContested() {
-	for _, c := range j.ContestedAddons() {
-		if !c.Changes {
-			j.Risks = append(j.Risks, Problem{Host: Cluster, Summary: c.Summary, Hint: fmt.Sprintf(contestedHint, c.Name)})
-		}
-	}
-}
-
-func (d *Delta) revertedAddons() []DestructiveChange {
-	var all []DestructiveChange
-	for _, c := range d.ContestedAddons() {
-		if c.Changes {
-			all = append(all, DestructiveChange{ImpactDisruption, c.Summary + ", and this plan undoes that", fmt.Sprintf(contestedHint, c.Name)})
-		}
-	}
-	return all
 }

@@ -120,6 +120,15 @@ func contestedObjects(t *testing.T, w *addonWorld) {
 		needsAllowRevert(t, true, w.look(t, block))
 		needsAllowRevert(t, true, w.apply(t))
 	}
+
+	// Argo CD takes over a release, and prunes one of its objects and its Helm history.
+	w.apply(t, w.chart(t, "pruned", valueChart))
+	w.kubectl(t, "annotate configmap conf -n pruned argocd.argoproj.io/tracking-id=apps:/ConfigMap:pruned/conf")
+	w.kubectl(t, "delete secret key -n pruned")
+	needsAllowRevert(t, true, w.look(t, w.chart(t, "pruned", valueChart)))
+	w.kubectl(t, "delete secrets --all -n pruned")
+	shows(t, w.apply(t, w.chart(t, "pruned", valueChart, once)), "~ addon pruned kinstall stops managing it")
+	w.expect(t, "", "get secrets -n pruned -o name")
 }
 
 func runningHelm(t *testing.T, w *addonWorld) {
