@@ -15,6 +15,11 @@ NFPM := $(CACHE)/tools/nfpm-$(NFPM_VERSION)/nfpm
 
 LAB_INVENTORY ?= inventories/lab.hcl
 
+# COMPONENTS=official downloads the lab's components instead of building them.
+ifdef COMPONENTS
+export KINSTALL_COMPONENTS := $(COMPONENTS)
+endif
+
 # .ci/go-toolchain installs Go if the machine has none.
 GO := . .ci/go-toolchain && go
 

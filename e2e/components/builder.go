@@ -1,6 +1,7 @@
 // Package components builds real Kubernetes components for the lab, from Go modules and a few
 // Debian packages. The result is a Mirror: a directory with the layout and checksum files of the
-// official download locations.
+// official download locations. With KINSTALL_COMPONENTS=official, it downloads the official releases
+// instead.
 //
 // The unit of building and caching is called a piece. For example, all Kubernetes binaries are one
 // piece, and etcd is another. The cache key is the piece's name, its version and a hash of its
@@ -17,6 +18,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -52,7 +54,8 @@ type Builder struct {
 	// may be nil.
 	Log func(format string, args ...any)
 
-	logging sync.Mutex
+	logging   sync.Mutex
+	transport *http.Transport // for the official downloads; only tests set it
 }
 
 // DefaultCacheDir is kinstall/lab in the user's cache directory.
@@ -146,6 +149,9 @@ func (b *Builder) fill(ctx context.Context, pieces []piece) (_ Mirror, err error
 	if runtime.GOOS != goos || runtime.GOARCH != goarch {
 		return Mirror{}, fmt.Errorf("components: build for %s/%s: only %s/%s is supported",
 			runtime.GOOS, runtime.GOARCH, goos, goarch)
+	}
+	if pieces, err = b.choose(pieces); err != nil {
+		return Mirror{}, err
 	}
 	s, err := b.open(ctx)
 	if err != nil {
