@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
@@ -141,6 +142,7 @@ func (e *Executor) returnService(ctx context.Context, m *fleet.Machine, r resour
 	if name == kubeadm.EtcdUnit && len(e.Fleet.HostsWith(inventory.RoleEtcd)) < 3 {
 		script += kubeadm.UnblockKubelet
 	}
+	before.replaced = time.Now()
 	out, err := m.Output(ctx, "return "+name+" to kubeadm", script)
 	if err != nil {
 		return err

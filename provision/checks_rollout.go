@@ -96,7 +96,7 @@ func (e clusterChecks) waitAfterChange(ctx context.Context, r plan.Rollout, befo
 			s := statuses[p]
 			seen.identity[p] = s.identity
 			switch {
-			case before.previous(p, s):
+			case before.previous(p, s) && !before.recreated(s):
 				return fmt.Errorf("%s: the kubelet has not started to replace the previous pod", p.Name())
 			case s.identity == "":
 				return fmt.Errorf("%s %s", p.Name(), s.trouble)

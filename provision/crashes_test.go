@@ -36,6 +36,22 @@ func TestCrashesOfThePreviousPod(t *testing.T) {
 	}
 }
 
+func TestRecreatedPod(t *testing.T) {
+	before := processes{replaced: time.Now().Add(-time.Minute)}
+	for name, c := range map[string]struct {
+		status processStatus
+		want   bool
+	}{
+		"started after the change":  {processStatus{identity: "a 2", age: time.Second}, true},
+		"started before the change": {processStatus{identity: "a 1", age: time.Hour}, false},
+		"not running":               {processStatus{}, false},
+	} {
+		if got := before.recreated(c.status); got != c.want {
+			t.Errorf("%s: %t", name, got)
+		}
+	}
+}
+
 // If a container that was already restarted stays down, it has crashed again and the kubelet is
 // delaying its next restart. Its crash count must then be its restart count plus one.
 func TestBackOffCounts(t *testing.T) {

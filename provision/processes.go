@@ -22,6 +22,8 @@ type processes struct {
 	// pod is the UID of each static pod, whether it is running or not. Each version of a manifest
 	// has a different UID.
 	pod map[resource.Process]string
+	// replaced is when the change began to write the manifest, by the workstation's clock.
+	replaced time.Time
 	// The field passing records which health checks passed at that time. It is nil if the checks
 	// were not run.
 	passing  map[resource.Check]bool
@@ -69,6 +71,13 @@ func (p processes) rollback(r plan.Rollout) plan.Rollout {
 // happens shortly after a change, because the kubelet notices a new manifest only after a delay.
 func (p processes) previous(process resource.Process, s processStatus) bool {
 	return !p.any && !p.restarted && s.pod != "" && s.pod == p.pod[process]
+}
+
+// recreated reports whether a static pod's process started after its manifest was written. Such a
+// pod can have the UID of the previous pod: if the manifest returns to an earlier version before the
+// kubelet has started any other, as after an interrupted apply, the UID returns too.
+func (p processes) recreated(s processStatus) bool {
+	return !p.replaced.IsZero() && s.identity != "" && s.age < time.Since(p.replaced)
 }
 
 // anyProcesses takes the place of the processes before a change when no restart is expected. With

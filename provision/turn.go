@@ -101,7 +101,7 @@ func (r *run) changeMember(t *turn) error {
 	}
 	for _, item := range t.node.items {
 		task, err := e.newTask(r.work, item)
-		t.started = item.Step.ID() == member.Step.ID()
+		t.started, t.before.replaced = item.Step.ID() == member.Step.ID(), time.Now()
 		if err == nil && t.started {
 			err = e.releaseFromKubeadm(r.work, item, r.reporter(item))
 		}
@@ -171,7 +171,7 @@ func (r *run) rollBack(t *turn) error {
 	if err != nil {
 		return fmt.Errorf("restoring %s failed: %w", rollback.Paths(files), err)
 	}
-	before.reloaded = keepsProcess(member)
+	before.reloaded, before.replaced = keepsProcess(member), time.Now()
 	first, then := "", ""
 	if len(files) == 0 || !t.started || keepsPod(member) {
 		// The rollback does not restart the service, so the health check must not require a new
