@@ -194,11 +194,13 @@ func (f followed) Certificate(string) []byte { return slices.Concat(f.text, f.be
 // During a CA rotation, the kubelets on workers request new certificates only after the controller
 // managers have the new CA key. Otherwise the old CA would sign those certificates.
 func TestControllersGetNewCAKeyBeforeKubeletCSRs(t *testing.T) {
-	inv := loadDraft(t, upgradable(36, 3))
+	requesting := upgradable(36, 3)
+	requesting.certificates = inventory.CertificatesRotated
+	inv := loadDraft(t, requesting)
 	w := living(t, inv)
 	p := compileWith(t, inv, followed{newTestCA(t), modelCA()})
-	asked := 0
-	for _, item := range p.Diff(w.observe(p)).Items {
+	d, asked := p.Diff(w.observe(p)), 0
+	for _, item := range d.Items {
 		if r, ok := item.Step.Resource.(resource.RotatedCertificate); !ok || r.Join == nil {
 			continue
 		}
@@ -212,4 +214,17 @@ func TestControllersGetNewCAKeyBeforeKubeletCSRs(t *testing.T) {
 	if asked != 2 {
 		t.Errorf("%d workers ask for certificates, want 2", asked)
 	}
+	// Control-plane kubelets request serving certificates too, but the controller managers need them.
+	steps := ordered(t, d)
+	for _, host := range []string{"master-0", "worker-0"} {
+		removed := NewStepID(host, resource.NewID(resource.KindRotatedCertificate, layout.KubeletServingPair))
+		issued := d.byStep()[NewStepID(host, resource.NewID(resource.KindServingCertificate, layout.KubeletServingPair))]
+		if signer := NewStepID("master-2", layout.PodID(layout.ControllerPod)); slices.Index(steps, removed) < slices.Index(steps, signer) {
+			t.Errorf("%s runs before %s", removed, signer)
+		}
+		if !slices.Contains(issued.Step.After, removed) {
+			t.Errorf("%s does not wait for %s", issued.Step.ID(), removed)
+		}
+	}
+	keepsPhases(t, d, d.Graph())
 }

@@ -36,6 +36,7 @@ func TestSimulatedTeam(t *testing.T) {
 	outcomes, inventories, firstKey := map[string]int{}, map[string]*inventory.Inventory{}, t.TempDir()
 	rapid.Check(t, func(rt *rapid.T) {
 		m := &team{t: rt, tb: t, w: newWorld(t, testCA{}), masters: rapid.SampledFrom([]int{1, 3}).Draw(rt, "control-plane nodes"), retired: map[string]bool{}, outcomes: outcomes}
+		m.certificates = rapid.SampledFrom([]string{"", inventory.CertificatesRotated}).Draw(rt, "kubelet certificates")
 		m.inventories, m.plans, m.firstKey = inventories, map[string]*Plan{}, firstKey
 		m.w.clock, m.w.intercept = time.Now(), m.carryOut
 		m.dirs = [2]*workstation{{pki: filepath.Join(t.TempDir(), "pki")}, {pki: filepath.Join(t.TempDir(), "pki")}}
@@ -151,6 +152,8 @@ type team struct {
 	retired  map[string]bool
 	rotating bool // a rotation was started since the last command that succeeded
 	outcomes map[string]int
+
+	certificates string // see draft.certificates
 }
 
 func (m *team) must(err error) {
@@ -160,7 +163,7 @@ func (m *team) must(err error) {
 }
 
 func (m *team) inventory(d *workstation) *inventory.Inventory {
-	text := draft{masters: m.masters, workers: 1, runtime: "containerd", network: `"routes" {}`}.text()
+	text := draft{masters: m.masters, workers: 1, runtime: "containerd", network: `"routes" {}`, certificates: m.certificates}.text()
 	if d.key != "" {
 		text += fmt.Sprintf("encryption {\n  key = %q\n}\n", d.key)
 	}

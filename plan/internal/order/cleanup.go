@@ -6,6 +6,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -118,10 +119,31 @@ func (g *Graph) signersFirst() {
 	if len(replaced) == 0 {
 		return
 	}
-	g.follow(model.StepsOf(g.Items, func(item model.Item) bool {
+	items := model.ItemsByID(g.Items)
+	for _, item := range g.Items {
 		r, ok := item.Step.Resource.(resource.RotatedCertificate)
-		return ok && item.Change.Changes() && (r.Join != nil || r.Requested)
-	}), signers)
+		if !ok || !item.Change.Changes() || r.Join == nil && !r.Requested {
+			continue
+		}
+		id, host := item.Step.ID(), item.Step.Host
+		g.wait(id, signers...)
+		if !r.Requested {
+			continue
+		}
+		g.follow(model.IDOf(host, resource.ServingCertificate{Certificate: r}), []model.StepID{id})
+		// The controller managers wait for the control-plane kubelets, so these can't wait for them.
+		if h, _ := g.Plan.Host(host); h.Has(inventory.RoleMaster) {
+			kubelet := items[model.NewStepID(host, layout.UnitID(r.Unit))].Step
+			kubelet.After = slices.DeleteFunc(slices.Clone(kubelet.After), func(before model.StepID) bool { return before == id })
+		}
+	}
+}
+
+const signersRule = "kubelet-signers"
+
+// waitsForSigners reports whether signersFirst has delayed a step.
+func (g *Graph) waitsForSigners(s *model.Step) bool {
+	return slices.ContainsFunc(g.Edges[s.ID()], func(e Edges) bool { return e.Rule.Name == signersRule })
 }
 
 // dropInsFirst removes obsolete drop-ins before their unit restarts, because systemd reads them as

@@ -196,7 +196,8 @@ func (g *Graph) PhaseOf(s *model.Step) *Phase {
 			return phaseCleanup
 		}
 	case resource.RotatedCertificate:
-		if r.Join != nil { // the kubelet's bootstrap token expires within minutes, so it can't be created earlier
+		// A kubelet's bootstrap token expires within minutes, so it can't be created earlier.
+		if r.Join != nil || g.waitsForSigners(s) {
 			return phaseWorkers
 		}
 	case resource.Object:

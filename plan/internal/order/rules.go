@@ -43,7 +43,7 @@ func Rules() []Rule {
 		{"step-units", "a step block's unit starts on its new hosts before it stops on the old ones", (*Graph).startedBeforeStopped},
 		{"remove-hosts", "a removed host is drained and dropped by the other hosts before its services stop and its files are deleted", (*Graph).removeHosts},
 		{"move-virtual-ip", "keepalived changes in an order that moves the virtual IP at most once", (*Graph).virtualIPMovesOnce},
-		{"kubelet-signers", "in a CA rotation, kubelets request certificates only after all controller managers have the new key", (*Graph).signersFirst},
+		{signersRule, "in a CA rotation, kubelets request certificates only after all controller managers have the new key", (*Graph).signersFirst},
 		{"remove-drop-ins", "an obsolete drop-in is removed before its unit restarts", (*Graph).dropInsFirst},
 		{"copy-keys", "no host uses a key before the control-plane nodes have a copy of it", (*Graph).copyKeysFirst},
 		{"forget-ca", "an old CA is deleted only after no host uses it", (*Graph).removeOldCALast},
