@@ -34,7 +34,9 @@ etcd {
 network "routes" {}
 
 runtime "containerd" {
-  runc_version = "1.1.5" # Debian's
+  # The versions that the lab builds.
+  version      = "2.3.8"
+  runc_version = "1.1.5"
 
   # Lab machines are not allowed to lower oom_score_adj.
   settings = {

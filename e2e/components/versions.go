@@ -28,7 +28,7 @@ func Default() Versions {
 	return Versions{
 		Kubernetes: "1.37.3",
 		Etcd:       "3.7.5",
-		Containerd: "2.3.8",
+		Containerd: "2.3.8", // 2.3.9 needs github.com/containerd/callscreen, which the module proxy refuses
 		CNI:        "1.9.1",
 		CoreDNS:    "1.15.0",
 		Pause:      "3.10.2",

@@ -7,7 +7,9 @@ cluster "machines" {
 network "routes" {}
 
 runtime "containerd" {
-  runc_version = "1.1.5" # the version in the mirror
+  # The versions in the mirror.
+  version      = "2.3.8"
+  runc_version = "1.1.5"
 }
 
 host "shaolin" {

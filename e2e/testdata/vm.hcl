@@ -13,6 +13,7 @@ dns {
 }
 
 runtime "containerd" {
+  version      = "2.3.8"
   runc_version = "1.1.5"
 }
 

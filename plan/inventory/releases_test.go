@@ -99,7 +99,7 @@ host "a" {
 		{withVersion("1.36.3", ""), existing, "3.6 2.4"},
 		{withVersion("1.37.3", ""), nil, "3.7 2.3"},
 		{withVersion("1.37.3", ""), existing, "3.7 2.4"},
-		{withVersion("1.37.3", `runtime "containerd" { version = "2.3.8" }`), existing, "3.7 2.3"},
+		{withVersion("1.37.3", `runtime "containerd" { version = "2.3.9" }`), existing, "3.7 2.3"},
 		{standalone, nil, "3.7 2.3"},
 		{standalone, existing, "3.6 2.4"},
 	} {

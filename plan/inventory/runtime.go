@@ -59,7 +59,7 @@ func runtimeBlock() *block {
 		label: &label{name: "KIND", doc: "`containerd`: containerd from its upstream releases. `docker`: Docker Engine from the distribution's package or an upstream release; kubelets connect to it through cri-dockerd. See [Runtimes](../guides/runtimes.md).",
 			kind: choice(RuntimeKinds()...)},
 		example: `runtime "containerd" {
-  version = "2.3.8"
+  version = "2.3.9"
   settings = {
     plugins = {
       "io.containerd.cri.v1.runtime" = { max_container_log_line_size = 32768 }
@@ -76,7 +76,7 @@ func runtimeBlock() *block {
 }`,
 		attrs: []attr{
 			{name: "version", clusterWide: true, kind: text("version", atLeast("containerd", "2.0.0", "Older versions use another configuration format.")),
-				labels: containerd, computed: "the [default for the Kubernetes version](inventory.md#versions)", example: `"2.3.8"`,
+				labels: containerd, computed: "the [default for the Kubernetes version](inventory.md#versions)", example: `"2.3.9"`,
 				doc: "containerd's version, without a leading v."},
 			{name: "runc_version", clusterWide: true, kind: text("version", atLeast("runc", "1.1.0", "")), labels: containerd, fallback: quoted(defaultRunc),
 				doc: "runc's version, without a leading v."},

@@ -16,7 +16,7 @@ func TestOnlyImportedDropInsAreConverted(t *testing.T) {
 				"/etc/containerd/conf.d/oom.toml": {Kind: KindFile, Content: []byte("version = 3\noom_score = 77\n")},
 			},
 		}}
-		n.Status.NodeInfo.ContainerRuntimeVersion = "containerd://2.3.8"
+		n.Status.NodeInfo.ContainerRuntimeVersion = "containerd://2.3.9"
 		r := nodeRuntime{own: &block{kind: "runtime"}}
 		(&converter{Result: &Result{}}).containerd(n, &r)
 		if got := r.settings.text("oom_score"); got != want {

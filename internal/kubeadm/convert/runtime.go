@@ -23,7 +23,7 @@ func runtimeOf(n *node) (kind, version string) {
 
 // containerdLTS is the version that replaces containerd 1.7. containerd supports an upgrade from one
 // long-term support release to the next.
-const containerdLTS = "2.3.8"
+const containerdLTS = "2.3.9"
 
 func (c *converter) runtimes() {
 	const kind = inventory.RuntimeContainerd // CheckNodes refuses the others

@@ -101,7 +101,7 @@ func (c *testCluster) addHost(name, address string) *testHost {
 		Spec:       corev1.NodeSpec{PodCIDRs: []string{fmt.Sprintf("10.244.%d.0/24", 7+len(c.nodes))}},
 		Status: corev1.NodeStatus{
 			Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: address}},
-			NodeInfo:  corev1.NodeSystemInfo{KubeletVersion: c.version, ContainerRuntimeVersion: "containerd://2.3.8", OperatingSystem: "linux", Architecture: "amd64"},
+			NodeInfo:  corev1.NodeSystemInfo{KubeletVersion: c.version, ContainerRuntimeVersion: "containerd://2.3.9", OperatingSystem: "linux", Architecture: "amd64"},
 		},
 	})
 	return h

@@ -37,7 +37,7 @@ network "routes" {
 }
 
 runtime "containerd" {
-  version       = "2.3.8"
+  version       = "2.3.9"
   runc_version  = "1.5.4"
   cni_version   = "1.9.1"
   sandbox_image = "registry.k8s.io/pause:3.10.2"
