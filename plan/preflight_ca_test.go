@@ -219,8 +219,10 @@ func TestControllersGetNewCAKeyBeforeKubeletCSRs(t *testing.T) {
 	for _, host := range []string{"master-0", "worker-0"} {
 		removed := NewStepID(host, resource.NewID(resource.KindRotatedCertificate, layout.KubeletServingPair))
 		issued := d.byStep()[NewStepID(host, resource.NewID(resource.KindServingCertificate, layout.KubeletServingPair))]
-		if signer := NewStepID("master-2", layout.PodID(layout.ControllerPod)); slices.Index(steps, removed) < slices.Index(steps, signer) {
-			t.Errorf("%s runs before %s", removed, signer)
+		for _, pod := range []string{layout.ControllerPod, layout.SchedulerPod} {
+			if first := NewStepID("master-2", layout.PodID(pod)); !slices.Contains(steps, removed) || !slices.Contains(d.byStep()[removed].Step.After, first) {
+				t.Errorf("%s does not run after %s", removed, first)
+			}
 		}
 		if !slices.Contains(issued.Step.After, removed) {
 			t.Errorf("%s does not wait for %s", issued.Step.ID(), removed)

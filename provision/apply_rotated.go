@@ -2,12 +2,15 @@ package provision
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/shell"
@@ -25,6 +28,31 @@ func firstPair(link string) string { return strings.TrimSuffix(link, currentPair
 // applyRotatedCertificate provides a certificate that the kubelet later renews by itself. It runs
 // when the kubelet has no certificate yet, or has failed to renew its certificate.
 func applyRotatedCertificate(ctx context.Context, t *task, c resource.RotatedCertificate) (fact.Record, error) {
+	record, err := writeRotatedCertificate(ctx, t, c)
+	if err != nil || len(t.item.Change.Reasons) == 0 || t.item.Change.Action == resource.Deferred ||
+		!slices.Contains(t.executor.Fleet.HostsWith(inventory.RoleMaster), t.item.Step.Host) {
+		return record, err
+	}
+	return record, t.awaitKubeletStart(ctx, resource.Process{Host: t.item.Step.Host, Unit: c.Unit})
+}
+
+// awaitKubeletStart gives a restarted kubelet time to read the static pod manifests. If a manifest
+// changes before that, the kubelet starts the new pod while the old one still holds its port. A
+// kubelet that is not running is left to its own step.
+func (t *task) awaitKubeletStart(ctx context.Context, kubelet resource.Process) error {
+	e := clusterChecks{Executor: t.executor}
+	ctx, cancel := e.Fleet.WithTimeout(ctx, gateTimeout)
+	defer cancel()
+	return e.until(ctx, t.report, func(ctx context.Context) error {
+		found, err := e.processStatuses(ctx, kubelet.Host, []resource.Process{kubelet})
+		if s := found[kubelet]; s.identity != "" && s.age < e.Fleet.Scaled(minUptime) {
+			return errors.New("the kubelet is starting")
+		}
+		return err
+	})
+}
+
+func writeRotatedCertificate(ctx context.Context, t *task, c resource.RotatedCertificate) (fact.Record, error) {
 	link, file := c.Wanted.Path, firstPair(c.Wanted.Path)
 	write := fleet.FileWrite{Label: t.label(), Path: file, Own: resource.Ownership{Owner: "root", Group: "root", Mode: 0o600}, AnyBefore: true, Then: symlinkScript(link, file)}
 	change, restart := t.item.Change, ""

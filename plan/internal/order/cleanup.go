@@ -110,8 +110,9 @@ func (g *Graph) networkKeysFirst() {
 // new CA key. This matters during a CA rotation: the controller manager that is the leader signs
 // the requests, and any of them may be the leader.
 func (g *Graph) signersFirst() {
+	// Include the schedulers, so that no kubelet restarts while one of its static pods is replaced.
 	signers := model.StepsOf(g.Items, func(item model.Item) bool {
-		return item.Change.Changes() && item.Step.Resource.ID() == layout.PodID(layout.ControllerPod)
+		return item.Change.Changes() && item.Step.Rollout != nil && item.Step.Rollout.Group == model.GroupControllers
 	})
 	replaced := model.StepsOf(g.Items, func(item model.Item) bool {
 		return item.Change.Action == resource.Update && item.Step.Resource.ID() == resource.AuthorityFile{Path: layout.CAKeyFile}.ID()
