@@ -292,9 +292,9 @@ func (m *migration) watchOnlyServer(t *testing.T, limit time.Duration) func() {
 }
 
 // TestImportAndGrow takes over a cluster with one control-plane node and no controlPlaneEndpoint.
-// It then adds two control-plane nodes and a VIP, and cuts the power of the original node.
+// In `make test-import`, it then adds two control-plane nodes and a VIP, and cuts the power of the
+// original node.
 func TestImportAndGrow(t *testing.T) {
-	partOf(t, "import")
 	w := newWorld(t, "import-grow", append(importMachines, "testdata/import-fourth.hcl", "testdata/import-fifth.hcl")...)
 	foreign := string(must(os.ReadFile("testdata/import.hcl"))) + string(must(os.ReadFile(operatorPart)))
 	m := newMigration(t, w, oneControlPlaneNode)
@@ -316,6 +316,7 @@ func TestImportAndGrow(t *testing.T) {
 		}},
 		{"finalize", m.finalize},
 		{"three control-plane nodes", func(t *testing.T) {
+			partOf(t, "import")
 			m.extend(t, m.example(t, migrationGuide, "load_balancer"))
 			defer m.watchOnlyServer(t, longestPause)()
 			m.follow(t, "kinstall kubeconfig")
@@ -323,6 +324,7 @@ func TestImportAndGrow(t *testing.T) {
 			m.intact(t)
 		}},
 		{"power of the original node", func(t *testing.T) {
+			partOf(t, "import")
 			done := m.watch(t, "wudang", vip)
 			if err := m.lab.Stop(t.Context(), "shaolin"); err != nil {
 				t.Fatal(err)
