@@ -134,7 +134,8 @@ func saveReleases(t *testing.T, w *world) (place func()) {
 		}
 		states[host] = state
 		archive := must(os.Create(filepath.Join(dir, host)))
-		save := w.lab.SSH(t.Context(), host, "ctr -n k8s.io images export /root/images.tar "+shell.Join(images...)+" >&2 && tar -cPf - /root/images.tar "+shell.Join(files...))
+		// Without --local, ctr can exit before containerd has streamed the end of the archive.
+		save := w.lab.SSH(t.Context(), host, "ctr -n k8s.io images export --local /root/images.tar "+shell.Join(images...)+" >&2 && tar -cPf - /root/images.tar "+shell.Join(files...))
 		save.Stdout, save.Stderr = archive, t.Output()
 		if err := errors.Join(save.Run(), archive.Close()); err != nil {
 			t.Fatalf("%s: %v", host, err)
