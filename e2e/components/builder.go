@@ -9,8 +9,8 @@
 // mirror can hold several versions. The key excludes the Go toolchain and Debian package revisions,
 // because updating those does not justify minutes of rebuilding.
 //
-// The package needs a Go toolchain on PATH, access to a module proxy, and Debian 12 on amd64 with
-// apt-get and dpkg-deb. BuildFlannel also needs gcc and the C library headers. Missing apt package
+// The package needs a Go toolchain on PATH, access to a module proxy, and Debian or Ubuntu on
+// amd64. BuildFlannel also needs gcc and the C library headers. Missing apt package
 // lists are fetched, which requires root.
 package components
 

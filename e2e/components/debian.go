@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 )
 
-// debian downloads Debian packages without installing them. Concurrent builds must share one
+// debian downloads Debian 12 packages without installing them. Concurrent builds must share one
 // instance, so that its mutex prevents two updates of apt's package lists at the same time.
 type debian struct {
 	updating sync.Mutex
@@ -57,15 +58,9 @@ func (d *debian) unpackFor(ctx context.Context, w *workshop, t target, name stri
 func (d *debian) download(ctx context.Context, w *workshop, t target, dir, name string) error {
 	d.updating.Lock()
 	defer d.updating.Unlock()
-	apt := []string{"apt-get", "--quiet"}
-	if t != native {
-		// Use a temporary package index, so that this machine's apt and dpkg stay unchanged.
-		if _, err := w.mkdir("apt/partial"); err != nil {
-			return err
-		}
-		state := filepath.Join(w.dir, "apt")
-		apt = append(apt, "-oAPT::Architecture="+t.arch(), "-oAPT::Architectures="+t.arch(),
-			"-oDir::State::Lists="+state, "-oDir::State::Status=/dev/null", "-oDir::Cache="+state)
+	apt, err := aptFor(ctx, w, t)
+	if err != nil {
+		return err
 	}
 	get := command{dir: dir, argv: slices.Concat(apt, []string{"download", name})}
 	_, first := w.run(ctx, get)
@@ -75,8 +70,42 @@ func (d *debian) download(ctx context.Context, w *workshop, t target, dir, name 
 	if _, err := w.run(ctx, command{dir: dir, argv: append(apt, "update")}); err != nil {
 		return errors.Join(first, err)
 	}
-	_, err := w.run(ctx, get)
+	_, err = w.run(ctx, get)
 	return err
+}
+
+const debianKeyring = "/usr/share/keyrings/debian-archive-keyring.gpg"
+
+// aptFor returns an apt-get command line for Debian 12's packages of the target's architecture. The
+// lab's machines run these programs, so the host's own release must not matter.
+func aptFor(ctx context.Context, w *workshop, t target) ([]string, error) {
+	apt := []string{"apt-get", "--quiet"}
+	release, err := os.ReadFile("/etc/os-release")
+	if err != nil {
+		return nil, err
+	}
+	bookworm := strings.Contains(string(release), "VERSION_CODENAME=bookworm")
+	if bookworm && t == native {
+		return apt, nil
+	}
+	// Use a temporary package index, so that this machine's apt and dpkg stay unchanged.
+	if _, err := w.mkdir("apt/partial"); err != nil {
+		return nil, err
+	}
+	state := filepath.Join(w.dir, "apt")
+	apt = append(apt, "-oAPT::Architecture="+t.arch(), "-oAPT::Architectures="+t.arch(),
+		"-oDir::State::Lists="+state, "-oDir::State::Status=/dev/null", "-oDir::Cache="+state)
+	if bookworm {
+		return apt, nil
+	}
+	if _, err := os.Stat(debianKeyring); err != nil { // Ubuntu does not install it
+		if _, err := w.run(ctx, command{argv: []string{"sh", "-c", "apt-get -q update && apt-get -q -y install debian-archive-keyring"}}); err != nil {
+			return nil, fmt.Errorf("the lab needs apt-get, dpkg-deb and the package debian-archive-keyring: %w", err)
+		}
+	}
+	sources := filepath.Join(w.dir, "bookworm.list")
+	err = os.WriteFile(sources, []byte("deb [signed-by="+debianKeyring+"] http://deb.debian.org/debian bookworm main\n"), 0o644)
+	return append(apt, "-oDir::Etc::SourceList="+sources, "-oDir::Etc::SourceParts=/dev/null"), err
 }
 
 // The upstream function strips the epoch, the Debian revision and any repack suffix from a Debian

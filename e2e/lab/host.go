@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -21,12 +22,8 @@ func (l *Lab) Supported() error {
 	if os.Geteuid() != 0 {
 		return errors.New("a lab needs root (namespaces, mounts, cgroups): run it with sudo")
 	}
-	if _, err := exec.LookPath("apt-get"); err != nil {
-		for _, p := range hostPackages {
-			if _, err := exec.LookPath(p.command); err != nil {
-				return fmt.Errorf("a lab needs the command %s, and there is no apt-get to install it with", p.command)
-			}
-		}
+	if err := checkPackageManager(); err != nil {
+		return err
 	}
 	if err := canUnshare(); err != nil {
 		return fmt.Errorf("a lab needs mount and network namespaces of its own: %w", err)
@@ -62,6 +59,20 @@ func (l *Lab) Supported() error {
 	return nil
 }
 
+// checkPackageManager returns an error that lists everything that a host without apt-get lacks.
+func checkPackageManager() error {
+	if (hostPackage{command: "apt-get"}).installed() {
+		return nil
+	}
+	missing := []string{"apt-get"}
+	for _, p := range append([]hostPackage{{command: "dpkg-deb"}}, hostPackages...) {
+		if !p.installed() {
+			missing = append(missing, p.command)
+		}
+	}
+	return fmt.Errorf("the lab runs on Debian 12, Debian 13 and Ubuntu; on this computer, first install: %s", strings.Join(missing, ", "))
+}
+
 // canUnshare returns an error if this process cannot create mount and network namespaces. The
 // attempt runs in a separate thread that is then discarded, so the caller's namespaces don't
 // change.
@@ -74,11 +85,21 @@ func canUnshare() error {
 	return <-result
 }
 
-// hostPackage is a command and the Debian package that contains it.
+// hostPackage is a command, or the path of a file, and the Debian package that contains it.
 type hostPackage struct{ command, name string }
+
+func (p hostPackage) installed() bool {
+	if filepath.IsAbs(p.command) {
+		_, err := os.Stat(p.command)
+		return err == nil
+	}
+	_, err := exec.LookPath(p.command)
+	return err == nil
+}
 
 // hostPackages lists the commands that the lab and its tests run on the host.
 var hostPackages = []hostPackage{
+	{"/usr/share/keyrings/debian-archive-keyring.gpg", "debian-archive-keyring"}, // without it, debootstrap verifies no signature
 	{"debootstrap", "debootstrap"},
 	{"depmod", "kmod"},
 	{"ip", "iproute2"},
@@ -93,7 +114,7 @@ var hostPackages = []hostPackage{
 func installHostPackages(ctx context.Context, packages []hostPackage, progress func(string, ...any)) error {
 	var missing []string
 	for _, p := range packages {
-		if _, err := exec.LookPath(p.command); err != nil && !slices.Contains(missing, p.name) {
+		if !p.installed() && !slices.Contains(missing, p.name) {
 			missing = append(missing, p.name)
 		}
 	}
