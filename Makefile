@@ -20,6 +20,9 @@ ifdef COMPONENTS
 export KINSTALL_COMPONENTS := $(COMPONENTS)
 endif
 
+# The lab, and the tests that run a host's scripts, need Linux.
+LINUX := $(filter Linux,$(shell uname -s))
+
 # .ci/go-toolchain installs Go if the machine has none.
 GO := . .ci/go-toolchain && go
 
@@ -29,7 +32,7 @@ help: ## list the targets
 
 .PHONY: build
 build: ## build bin/kinstall and bin/lab
-	. .ci/go-toolchain && CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/kinstall ./cmd/lab
+	. .ci/go-toolchain && CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/kinstall $(if $(LINUX),./cmd/lab)
 
 DIST ?= dist
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
@@ -50,6 +53,10 @@ packages: $(NFPM) ## build the archives, .deb and .rpm packages for PLATFORMS, a
 	rm -r $(DIST)/build
 	cd $(DIST) && LC_ALL=C && sha256sum * >SHA256SUMS
 
+.PHONY: release
+release: packages ## upload the packages to a draft release on GitHub: make release VERSION=TAG; requires gh
+	gh release create --draft --verify-tag --notes-file CHANGELOG.md '$(VERSION)' $(DIST)/*
+
 .PHONY: nfpm
 nfpm: $(NFPM) # print the path of nfpm, for tests
 	@echo $(NFPM)
@@ -59,8 +66,8 @@ $(NFPM):
 
 .PHONY: lab
 lab: build ## boot four lab machines and install a cluster on them
-	. .ci/go-toolchain && bin/lab components
 	bin/lab up $(LAB_INVENTORY)
+	. .ci/go-toolchain && bin/lab components
 	bin/lab exec -- bin/kinstall apply -yes $(LAB_INVENTORY)
 	@bin/lab exec -- sh -c 'bin/kinstall kubeconfig -out "$$KINSTALL_VAR_lab/admin.conf" $(LAB_INVENTORY)'
 	@echo; bin/lab kubectl get nodes -o wide
@@ -81,7 +88,7 @@ REPORT := go run ./cmd/internal/testreport
 PROGRAMS := $(CURDIR)/bin/programs
 
 .PHONY: test
-test: build ## run unit and integration tests, and test the life cycle of one cluster (35 minutes)
+test: build ## run unit and integration tests, and the main path of every command on lab machines (45 minutes)
 	@# If the components can't be built here, the tests that need them are skipped.
 	if . .ci/go-toolchain && bin/lab components -programs '$(PROGRAMS)'; then \
 		export KINSTALL_ETCD='$(PROGRAMS)/etcd' KINSTALL_KUBE_APISERVER='$(PROGRAMS)/kube-apiserver' KINSTALL_COREDNS='$(PROGRAMS)/coredns'; \
@@ -177,7 +184,7 @@ SLOW_TESTS := Simul RolloutGuarantees UpgradeInterrupted UpgradeEdges UpgradePro
 	MirrorHosts LongRevertible UndoneUnit HostThatIsCutOff CrashBeforeConfirming ConnectionLost RevertibleStepThatArrives
 
 # The packages that test-short and lint check.
-PKG = ./...
+PKG = $(if $(LINUX),./...,./plan/...)
 
 .PHONY: test-short
 test-short: lint ## run the linter and the quick tests that need no lab (PKG=./plan selects one package)
@@ -215,6 +222,11 @@ bench: build ## measure a plan of 5,000 hosts, installation time against kubeadm
 minor: ## prepare a new minor version: make minor KUBERNETES=1.38.0 ETCD=3.7.5
 	$(GO) test -timeout 2h -count 1 -run '^TestFlags$$' ./e2e/components -update $(addprefix -kubernetes=,$(KUBERNETES)) $(addprefix -etcd=,$(ETCD))
 	$(GO) test -run '^(TestReleasesAreComplete|TestRemovedFlags)$$' ./plan/inventory
+
+.PHONY: outdated
+outdated: export KINSTALL_TESTS = outdated
+outdated: ## report the default versions that have a newer patch release
+	$(GO) test -count 1 -run '^TestDefaultsAreCurrent$$' ./plan/inventory
 
 .PHONY: clean
 clean: ## remove bin/ and dist/
