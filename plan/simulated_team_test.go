@@ -58,7 +58,7 @@ func TestSimulatedTeam(t *testing.T) {
 	})
 	t.Log(outcomes)
 	for _, outcome := range []string{"apply succeeded", "apply refused", "apply killed", "rotate succeeded", "rotate refused", "rotate killed", "restore succeeded", "restore refused", "key retired"} {
-		if outcomes[outcome] == 0 && !t.Failed() {
+		if outcomes[outcome] == 0 && !t.Failed() && !testing.Short() { // -short runs too few sequences
 			t.Errorf("no sequence had the outcome %q", outcome)
 		}
 	}
