@@ -170,6 +170,11 @@ test-import: build ## import clusters that kubeadm installed, then take over, gr
 	@# These tests need the kubeadm binaries that the tests above have built.
 	$(E2E) ./internal/kubeadm/...
 
+.PHONY: test-conformance
+test-conformance: export KINSTALL_TESTS = conformance
+test-conformance: build ## run the Kubernetes conformance tests on the inventory that init writes (45 minutes); six still fail
+	$(E2E) -run '^TestConformance$$' ./e2e
+
 .PHONY: test-all
 test-all: test test-networks test-changes test-access test-operations test-addons test-earlier test-packages test-distributions test-states test-availability test-examples test-vm test-import test-faults ## run all of the tests above, and test-faults (9 hours)
 

@@ -1,7 +1,10 @@
 package e2e
 
 import (
+	"bytes"
 	"fmt"
+	"io"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -10,27 +13,50 @@ import (
 	"github.com/kinstall/kinstall/e2e/components"
 )
 
+// TestConformance runs the upstream Kubernetes conformance tests on the inventory that `kinstall
+// init` writes.
+func TestConformance(t *testing.T) {
+	partOf(t, "conformance")
+	w := starterWorld(t)
+	w.upstreamTests(t, components.ConformanceImages(), "--procs", "8", "--focus", `\[Conformance\]`)
+	w.unchanged(t)
+}
+
 // TestNetworkPolicyConformance runs the upstream Kubernetes tests for network policies.
 func TestNetworkPolicyConformance(t *testing.T) {
 	partOf(t, "networks")
 	w := newWorld(t, "e2e-conformance", kubernetes("addons")...)
 	inMirror(t, (*components.Builder).BuildKubeRouter)
+	w.edit(t, routesBlock, "network \"routes\" {\n  policies         = true\n  policies_version = \"2.1.0\"\n}")
+	w.upstreamTests(t, []string{components.Agnhost}, "--focus", `Netpol.*NetworkPolicy\]`, "--skip", "SCTPConnectivity")
+}
+
+// upstreamTests installs the cluster with the given test images, and runs the Kubernetes e2e tests
+// that ginkgo's flags select.
+func (w *world) upstreamTests(t *testing.T, images []string, flags ...string) {
+	t.Helper()
 	inMirror(t, (*components.Builder).BuildConformance)
 	suite := filepath.Join(w.mirror.Dir, components.ConformanceTests(components.Default()))
-	if r := w.exec(t, suite, "-list-images"); !strings.Contains(r.stdout, components.Agnhost) {
-		t.Fatalf("update components.Agnhost to the image that these tests use: %s", r)
+	used := w.exec(t, suite, "-list-images")
+	var archives []string
+	for _, image := range images {
+		if !strings.Contains(used.stdout, image+"\n") {
+			t.Fatalf("the tests no longer use %s; update it in package components: %s", image, used)
+		}
+		archives = append(archives, fmt.Sprintf("%q = %q", image, w.imageArchive(image)))
 	}
-	const toolbox = `"kinstall.example/toolbox:1" = "toolbox.tar"`
-	w.edit(t, toolbox, fmt.Sprintf("%q = %q", components.Agnhost, w.imageArchive(components.Agnhost)))
-	w.edit(t, routesBlock, "network \"routes\" {\n  policies         = true\n  policies_version = \"2.1.0\"\n}")
+	w.edit(t, `"kinstall.example/toolbox:1" = "toolbox.tar"`, strings.Join(archives, ", "))
 	w.apply(t)
-	w.mustRun(t, "kubeconfig", "-out", "admin.conf", w.inventory)
-	r := w.exec(t, suite,
-		"-kubeconfig", filepath.Join(w.dir, "admin.conf"), "-provider", "skeleton", "-test.timeout", "0", "-ginkgo.timeout", "2h",
-		"-ginkgo.no-color", "-ginkgo.focus", `Netpol.*NetworkPolicy\]`, "-ginkgo.skip", "SCTPConnectivity")
-	ran := regexp.MustCompile(`Ran \d+ of \d+ Specs.*\n.*`).FindString(r.stdout)
-	t.Log(ran)
-	if r.code != 0 || ran == "" {
-		t.Errorf("%s", r)
+
+	args := append([]string{filepath.Join(filepath.Dir(suite), "ginkgo"), "--no-color", "--timeout", "2h"}, flags...)
+	kubectl := filepath.Join(filepath.Dir(suite), "kubectl")
+	ginkgo := w.lab.Exec(t.Context(), append(args, suite, "--", "-kubeconfig", w.administrator(t), "-provider", "skeleton", "-kubectl-path", kubectl)...)
+	var out bytes.Buffer
+	ginkgo.Dir, ginkgo.Stdout, ginkgo.Stderr = w.dir, io.MultiWriter(&out, os.Stdout), os.Stderr
+	if err := ginkgo.Run(); err != nil {
+		t.Errorf("ginkgo: %v", err)
+	}
+	if !regexp.MustCompile(`Ran [1-9]\d* of \d+ Specs`).Match(out.Bytes()) {
+		t.Error("no test ran")
 	}
 }

@@ -126,13 +126,13 @@ func (b *Builder) BuildHelm(ctx context.Context) (Mirror, error) {
 	return b.fill(ctx, []piece{helmPiece()})
 }
 
-// BuildConformance adds the Kubernetes e2e test binary and its pod image to the mirror. The
+// BuildConformance adds the Kubernetes e2e test binary and its pod images to the mirror. The
 // returned Mirror lists only these files.
 func (b *Builder) BuildConformance(ctx context.Context) (Mirror, error) {
 	if err := b.Versions.validate(); err != nil {
 		return Mirror{}, err
 	}
-	return b.fill(ctx, []piece{conformancePiece(b.Versions)})
+	return b.fill(ctx, []piece{conformancePiece(b.Versions), conformanceImagesPiece(b.Versions, &debian{})})
 }
 
 // BuildDocker adds Docker's static release to the mirror. The returned Mirror lists only this file.

@@ -353,7 +353,7 @@ func TestCheckNamesEveryBadFile(t *testing.T) {
 // paths by default.
 func TestLayout(t *testing.T) {
 	var got []string
-	pieces := append(clusterPieces(Default()), flannelPiece(Default()), kubeRouterPiece(Default(), &debian{}), dockerPiece(Default(), &debian{}), conformancePiece(Default()))
+	pieces := append(clusterPieces(Default()), flannelPiece(Default()), kubeRouterPiece(Default(), &debian{}), dockerPiece(Default(), &debian{}), conformancePiece(Default()), conformanceImagesPiece(Default(), &debian{}))
 	for _, p := range slices.Concat(pieces, addonPieces(), workerPieces(Default(), arm64)) {
 		for _, f := range p.files {
 			got = append(got, f.Path, f.Checksum)

@@ -3,44 +3,51 @@ package components
 import (
 	"context"
 	"os"
+	"path"
 	"path/filepath"
 )
 
-// Agnhost is the pod image that the Kubernetes e2e tests of the default version use.
-const Agnhost = "registry.k8s.io/e2e-test-images/agnhost:2.66.1"
+const kubernetesModule = "k8s.io/kubernetes"
 
-// ConformanceTests returns the path of the e2e test binary in a mirror.
+// ConformanceTests returns the path of the e2e test binary in a mirror. The ginkgo program, which
+// runs these tests in parallel, is in the same directory.
 func ConformanceTests(v Versions) string {
 	return "dl.k8s.io/release/v" + v.Kubernetes + "/bin/" + goos + "/" + goarch + "/e2e.test"
 }
 
 func conformancePiece(v Versions) piece {
-	const module = "k8s.io/kubernetes"
-	tests := ConformanceTests(v)
 	build := goModule{
-		Require:  []moduleVersion{{module, "v" + v.Kubernetes}},
-		Programs: []string{module + "/test/images/agnhost"},
-		Tests:    module + "/test/e2e",
+		Require:  []moduleVersion{{kubernetesModule, "v" + v.Kubernetes}},
+		Programs: []string{"github.com/onsi/ginkgo/v2/ginkgo"},
+		Tests:    kubernetesModule + "/test/e2e",
 		X:        kubernetesVersionVariables(v.Kubernetes),
 	}
+	var files []File
+	for _, name := range []string{"e2e.test", "ginkgo"} {
+		file := path.Join(path.Dir(ConformanceTests(v)), name)
+		files = append(files, File{Path: file, Checksum: file + ".sha256", bare: true})
+	}
 	return piece{
-		name: "conformance", version: v.Kubernetes, recipe: build,
-		files: []File{{Path: tests, Checksum: tests + ".sha256", bare: true}, imageFile(Agnhost)},
+		name: "conformance", version: v.Kubernetes, recipe: build, files: files,
 		build: func(ctx context.Context, w *workshop) error {
-			staged, err := stagedModules(ctx, w, build.Require[0], stagedVersion(v.Kubernetes))
+			bin, err := buildStaged(ctx, w, build, v)
 			if err != nil {
 				return err
 			}
-			build := build
-			build.Replace = staged
-			bin, err := build.build(ctx, w)
-			if err != nil {
-				return err
+			for _, f := range files {
+				if err := os.Rename(filepath.Join(bin, path.Base(f.Path)), w.file(f.Path)); err != nil {
+					return err
+				}
 			}
-			if err := os.Rename(filepath.Join(bin, "e2e.test"), w.file(tests)); err != nil {
-				return err
-			}
-			return binaryImage(Agnhost, "/", "agnhost", filepath.Join(bin, "agnhost")).write(w.file(imageFile(Agnhost).Path))
+			return nil
 		},
 	}
+}
+
+// buildStaged builds programs of the Kubernetes module.
+func buildStaged(ctx context.Context, w *workshop, m goModule, v Versions) (bin string, err error) {
+	if m.Replace, err = stagedModules(ctx, w, m.Require[0], stagedVersion(v.Kubernetes)); err != nil {
+		return "", err
+	}
+	return m.build(ctx, w)
 }

@@ -53,6 +53,28 @@ func (d *debian) unpackFor(ctx context.Context, w *workshop, t target, name stri
 	return dir, strings.TrimSpace(string(out)), nil
 }
 
+// unpackWithDependencies extracts packages and all their dependencies into one directory.
+func (d *debian) unpackWithDependencies(ctx context.Context, w *workshop, names []string) (string, error) {
+	root, _, err := d.unpack(ctx, w, names[0]) // this also fetches the package index, if it is missing
+	if err != nil {
+		return "", err
+	}
+	apt, err := aptFor(ctx, w, native)
+	if err != nil {
+		return "", err
+	}
+	if _, err := w.mkdir("archives/partial"); err != nil {
+		return "", err
+	}
+	archives := filepath.Join(w.dir, "archives")
+	apt = append(apt, "-oDir::State::Status=/dev/null", "-oDir::Cache::Archives="+archives, "install", "--yes", "--download-only", "--no-install-recommends")
+	if _, err := w.run(ctx, command{argv: append(apt, names...)}); err != nil {
+		return "", err
+	}
+	_, err = w.run(ctx, command{dir: archives, argv: []string{"sh", "-ec", `for p in *.deb; do dpkg-deb --extract "$p" "$0"; done`, root}})
+	return root, err
+}
+
 // download fetches the package file. If that fails, it updates the package index, which may be
 // missing or outdated, and retries.
 func (d *debian) download(ctx context.Context, w *workshop, t target, dir, name string) error {

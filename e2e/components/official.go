@@ -11,9 +11,9 @@ import (
 	"github.com/kinstall/kinstall/provision/release"
 )
 
-// published lists the pieces whose files all have an official download. The tools of tests, such as
-// the toolbox, are always built.
-var published = []string{"kubernetes", "etcd", "containerd", "cni", "runc", "coredns", "pause", "flannel", "kube-router"}
+// published lists the pieces whose files all have an official download. Other tools of tests, such
+// as the toolbox, are always built.
+var published = []string{"kubernetes", "etcd", "containerd", "cni", "runc", "coredns", "pause", "flannel", "kube-router", "conformance-images"}
 
 // choose returns the pieces in the form that KINSTALL_COMPONENTS selects.
 func (b *Builder) choose(pieces []piece) ([]piece, error) {
