@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 )
 
-const kubernetesModule = "k8s.io/kubernetes"
-
 // ConformanceTests returns the path of the e2e test binary in a mirror. The ginkgo program, which
 // runs these tests in parallel, is in the same directory.
 func ConformanceTests(v Versions) string {
@@ -42,12 +40,4 @@ func conformancePiece(v Versions) piece {
 			return nil
 		},
 	}
-}
-
-// buildStaged builds programs of the Kubernetes module.
-func buildStaged(ctx context.Context, w *workshop, m goModule, v Versions) (bin string, err error) {
-	if m.Replace, err = stagedModules(ctx, w, m.Require[0], stagedVersion(v.Kubernetes)); err != nil {
-		return "", err
-	}
-	return m.build(ctx, w)
 }

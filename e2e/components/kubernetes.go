@@ -21,7 +21,7 @@ func kubernetesPrograms(v Versions, t target, binaries, images []string) piece {
 	version := "v" + v.Kubernetes
 	module := goModule{
 		Target:  t,
-		Require: []moduleVersion{{"k8s.io/kubernetes", version}},
+		Require: []moduleVersion{{kubernetesModule, version}},
 		X:       kubernetesVersionVariables(v.Kubernetes),
 	}
 	for _, p := range append(append([]string{}, binaries...), images...) {
@@ -50,13 +50,7 @@ func kubernetesPrograms(v Versions, t target, binaries, images []string) piece {
 	return piece{
 		name: t.qualify("kubernetes"), version: v.Kubernetes, files: files, recipe: module,
 		build: func(ctx context.Context, w *workshop) error {
-			staged, err := stagedModules(ctx, w, module.Require[0], stagedVersion(v.Kubernetes))
-			if err != nil {
-				return err
-			}
-			module := module
-			module.Replace = staged
-			bin, err := module.build(ctx, w)
+			bin, err := buildStaged(ctx, w, module, v)
 			if err != nil {
 				return err
 			}
@@ -100,4 +94,14 @@ func kubernetesVersionVariables(version string) map[string]string {
 		}
 	}
 	return x
+}
+
+const kubernetesModule = "k8s.io/kubernetes"
+
+// buildStaged builds programs of the Kubernetes module.
+func buildStaged(ctx context.Context, w *workshop, m goModule, v Versions) (bin string, err error) {
+	if m.Replace, err = stagedModules(ctx, w, m.Require[0], stagedVersion(v.Kubernetes)); err != nil {
+		return "", err
+	}
+	return m.build(ctx, w)
 }
