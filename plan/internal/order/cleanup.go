@@ -132,7 +132,7 @@ func (g *Graph) signersFirst() {
 			continue
 		}
 		g.follow(model.IDOf(host, resource.ServingCertificate{Certificate: r}), []model.StepID{id})
-		// The controller managers wait for the control-plane kubelets, so these can't wait for them.
+		// Avoid a cycle: the controller managers already wait for the control-plane kubelets.
 		if h, _ := g.Plan.Host(host); h.Has(inventory.RoleMaster) {
 			kubelet := items[model.NewStepID(host, layout.UnitID(r.Unit))].Step
 			kubelet.After = slices.DeleteFunc(slices.Clone(kubelet.After), func(before model.StepID) bool { return before == id })

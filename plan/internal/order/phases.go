@@ -197,6 +197,7 @@ func (g *Graph) PhaseOf(s *model.Step) *Phase {
 		}
 	case resource.RotatedCertificate:
 		// A kubelet's bootstrap token expires within minutes, so it can't be created earlier.
+		// In a CA rotation, a requested certificate needs the updated control plane.
 		if r.Join != nil || g.waitsForSigners(s) {
 			return phaseWorkers
 		}
