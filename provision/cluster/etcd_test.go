@@ -258,11 +258,13 @@ func TestRealEtcd(t *testing.T) {
 
 	anonymous := tlsConfig.Clone()
 	anonymous.Certificates = nil
+	// With TLS 1.3, the server's alert follows the handshake, and the first write may fail before it is read.
+	anonymous.MaxVersion = tls.VersionTLS12
 	health, err := EtcdHealth(ctx, members[:1], anonymous)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if health.Healthy() || !strings.Contains(strings.Join(health.Problems(), ";"), "certificate required") {
+	if health.Healthy() || !strings.Contains(strings.Join(health.Problems(), ";"), "remote error: tls") {
 		t.Errorf("a client without a certificate: %v", health.Problems())
 	}
 
