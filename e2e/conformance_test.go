@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"os"
@@ -38,13 +39,16 @@ func (w *world) upstreamTests(t *testing.T, images []string, flags ...string) {
 	inMirror(t, (*components.Builder).BuildConformance)
 	suite := filepath.Join(w.mirror.Dir, components.ConformanceTests(components.Default()))
 	used := w.exec(t, suite, "-list-images")
+	registry := serveRegistry(t, w.lab, operatorAddress(t, w), "", tls.Certificate{}) // for the tests that always pull
 	var archives []string
 	for _, image := range images {
 		if !strings.Contains(used.stdout, image+"\n") {
 			t.Fatalf("the tests no longer use %s; update it in package components: %s", image, used)
 		}
 		archives = append(archives, fmt.Sprintf("%q = %q", image, w.imageArchive(image)))
+		registry.push(t, w, w.imageArchive(image), strings.TrimPrefix(image, "registry.k8s.io/"), nil)
 	}
+	w.edit(t, `runtime "containerd" {`, fmt.Sprintf("runtime \"containerd\" {\n  registry \"registry.k8s.io\" {\n    mirrors = [\"http://%s\"]\n  }", registry.address))
 	w.edit(t, `"kinstall.example/toolbox:1" = "toolbox.tar"`, strings.Join(archives, ", "))
 	w.apply(t)
 

@@ -29,7 +29,6 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
-	"github.com/kinstall/kinstall/e2e/components"
 	"github.com/kinstall/kinstall/e2e/lab"
 )
 
@@ -46,9 +45,9 @@ func TestRegistries(t *testing.T) {
 	hub := serveRegistry(t, w.lab, operator, "", tls.Certificate{})
 	private := serveRegistry(t, w.lab, operator, registryPassword, certificate)
 	proxy := serveProxy(t, w.lab, operator)
-	hub.push(t, w, "library/toolbox:1", nil)
+	hub.push(t, w, filepath.Join(w.dir, toolboxFile), "library/toolbox:1", nil)
 	pushed := len(hub.calls())
-	private.push(t, w, "team/toolbox:1", ca)
+	private.push(t, w, filepath.Join(w.dir, toolboxFile), "team/toolbox:1", ca)
 
 	for file, content := range map[string][]byte{"ca.pem": ca, "password": []byte(registryPassword + "\n")} {
 		if err := os.WriteFile(filepath.Join(w.dir, file), content, 0o600); err != nil {
@@ -185,14 +184,10 @@ func serveRegistry(t *testing.T, l *lab.Lab, operator, password string, certific
 	}))
 }
 
-// push uploads the toolbox image to the registry.
-func (s *witness) push(t *testing.T, w *world, repository string, ca []byte) {
+// push uploads the image in an archive to the registry.
+func (s *witness) push(t *testing.T, w *world, archive, repository string, ca []byte) {
 	t.Helper()
-	tag, err := name.NewTag(components.Toolbox)
-	if err != nil {
-		t.Fatal(err)
-	}
-	image, err := tarball.ImageFromPath(filepath.Join(w.dir, "toolbox.tar"), &tag)
+	image, err := tarball.ImageFromPath(archive, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -55,7 +55,7 @@ func conformanceImagesPiece(v Versions, packages *debian) piece {
 		files = append(files, imageFile(tag))
 	}
 	return piece{
-		name: "conformance-images", version: v.Kubernetes, recipe: []any{tools, servers, names, ConformanceImages()}, files: files,
+		name: "conformance-images", version: v.Kubernetes, recipe: []any{"with bash", tools, servers, names, ConformanceImages()}, files: files,
 		build: func(ctx context.Context, w *workshop) error {
 			var parts testImageParts
 			var err error
@@ -110,9 +110,13 @@ func (p *testImageParts) images() []image {
 		built("agnhost", "agnhost", 0o755), {name: "agnhost-2", link: "agnhost"}, {name: "uploads/", mode: 0o755},
 		upstream("agnhost/porter/localhost.crt"), upstream("agnhost/porter/localhost.key"),
 	}
-	// Debian's BusyBox shell prefers its own applets to the programs in PATH, so sh is bash.
+	// Debian's BusyBox shell prefers its own applets to the programs in PATH, and drops environment
+	// variables such as data-1.
+	sh := entry{name: "bin/sh", link: "bash"}
 	network := append(p.programs("bin/bash", "bin/ip", "bin/ss", "bin/nc.openbsd", "usr/bin/curl", "usr/bin/dig", "usr/bin/getent", "usr/bin/socat"),
-		entry{name: "bin/sh", link: "bash"}, entry{name: "bin/nc", link: "nc.openbsd"})
+		sh, entry{name: "bin/nc", link: "nc.openbsd"})
+	// The test of image volumes looks for this name in a file of the image.
+	release := entry{name: "etc/os-release", mode: 0o644, data: "NAME='A substitute for Alpine Linux'\n"}
 	nginx := append(p.programs("usr/sbin/nginx"),
 		entry{name: "etc/nginx/nginx.conf", mode: 0o644, data: nginxConfig}, entry{name: "var/lib/nginx/", mode: 0o755},
 		entry{name: "usr/share/nginx/html/index.html", mode: 0o644, data: "nginx\n"})
@@ -122,9 +126,9 @@ func (p *testImageParts) images() []image {
 	return []image{
 		p.image(Agnhost, pause, slices.Concat(agnhost, network)...),
 		p.image(previousAgnhost, pause, slices.Concat(agnhost, network)...),
-		p.image(busyboxImage, v1.Config{Cmd: []string{"sh"}}),
+		p.image(busyboxImage, v1.Config{Cmd: []string{"sh"}}, append(p.programs("bin/bash"), sh)...),
 		p.image(dnsImage, v1.Config{Cmd: []string{"sh"}}, network...),
-		p.image(kittenImage, serve, agnhost[0], upstream("kitten/html/data.json")),
+		p.image(kittenImage, serve, agnhost[0], release, upstream("kitten/html/data.json")),
 		p.image(nautilusImage, serve, agnhost[0], upstream("nautilus/html/data.json")),
 		p.image(nginxImage, runNginx, nginx...),
 		p.image(newNginxImage, runNginx, nginx...),
