@@ -11,7 +11,6 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/model"
-	"github.com/kinstall/kinstall/plan/internal/order"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -221,7 +220,7 @@ func TestHostRemovalIgnoresAddons(t *testing.T) {
 	web := &Step{Host: Cluster, Resource: resource.Object{APIVersion: "v1", Kind: "ConfigMap", Name: "web", Addon: true, Owner: "shop"}}
 	d := &Delta{Plan: compile(t, load(t, "single")), Leaving: []Departure{{Name: "gone", Forgotten: true}},
 		Items: []Item{{Step: web, Change: &resource.Change{Action: resource.Update}}, {Step: gate, Change: &resource.Change{Action: resource.Wait}}}}
-	if d.reorder(func(g *order.Graph) { g.Arrange(nil, nil) }); len(d.Items) == 2 {
+	if d.rearrange(); len(d.Items) == 2 {
 		t.Fatal("the removal has no steps")
 	}
 	for _, item := range d.Items {

@@ -2,15 +2,22 @@ package plan
 
 import (
 	"net/netip"
+	"time"
 
 	"github.com/hashicorp/hcl/v2"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/addon"
+	"github.com/kinstall/kinstall/plan/internal/apply"
 	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/etcd"
+	"github.com/kinstall/kinstall/plan/internal/health"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/order"
 	"github.com/kinstall/kinstall/plan/internal/preflight"
+	"github.com/kinstall/kinstall/plan/internal/rolling"
+	"github.com/kinstall/kinstall/plan/internal/upgrade"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/plan/rollout"
@@ -311,3 +318,92 @@ func NewStepID(host string, id resource.ID) StepID {
 func UsableQueries(inv *inventory.Inventory) []fact.Query {
 	return component.UsableQueries(inv)
 }
+
+// HealthFinding is a defect of the running cluster, or a check that could not run. Unlike a
+// Problem, it does not block an apply, because the apply may fix the defect.
+type HealthFinding = model.HealthFinding
+
+// Disruption is a setting change that apply makes although it can cause harm.
+type Disruption = model.Disruption
+
+// DestructiveChange is an effect of a delta that the user must see before confirming it.
+type DestructiveChange = model.DestructiveChange
+
+// Impact classifies a destructive change.
+type Impact = inventory.Impact
+
+// The impacts. See package inventory.
+const (
+	ImpactDataLoss    = inventory.ImpactDataLoss
+	ImpactDecryption  = inventory.ImpactDecryption
+	ImpactHostRemoval = inventory.ImpactHostRemoval
+	ImpactCredentials = inventory.ImpactCredentials
+	ImpactAPIOutage   = inventory.ImpactAPIOutage
+	ImpactDisruption  = inventory.ImpactDisruption
+)
+
+// Summary counts the changes of a delta.
+type Summary = apply.Summary
+
+// Phase is a part of an apply.
+type Phase = apply.Phase
+
+// Postponed is a change that this apply does not make because a host is unreachable.
+type Postponed = apply.Postponed
+
+// History describes the earlier applies that the hosts have recorded.
+type History = apply.History
+
+// HistoryFile is the new content of fact.HistoryPath and the hosts to write it to.
+type HistoryFile = apply.HistoryFile
+
+// A Run identifies one execution of a delta.
+type Run = apply.Run
+
+// Turn is the rolling update of one service on one host.
+type Turn = rolling.Turn
+
+// KeptFile is a file that a rolling update replaces.
+type KeptFile = rolling.KeptFile
+
+// Upgrade is a version change on a running cluster.
+type Upgrade = upgrade.Upgrade
+
+// Upgraded is one piece of software whose version changes.
+type Upgraded = upgrade.Upgraded
+
+// Unusable is a failure that keeps pods from working.
+type Unusable = health.Unusable
+
+// A ContestedAddon is an add-on that another tool or person has taken over from kinstall.
+type ContestedAddon = addon.Contested
+
+// Backup is a snapshot that is stored on an etcd member.
+type Backup = etcd.Backup
+
+// RevisionBump is the least number of revisions by which a restore advances etcd.
+const RevisionBump = etcd.RevisionBump
+
+// ReleaseOwner returns who has taken over a Helm release from kinstall, or "". The second argument
+// is the release's recorded fingerprint.
+func ReleaseOwner(found fact.Release, recorded string) string {
+	return addon.ReleaseOwner(found, recorded)
+}
+
+// NewestBackup returns the newest snapshot in the facts of an etcd host, if it has one.
+func NewestBackup(member fact.Set) (Backup, bool) { return etcd.NewestBackup(member) }
+
+// BackupTrouble returns why the last backup on an etcd host failed, or "".
+func BackupTrouble(member fact.Set) string { return etcd.BackupTrouble(member) }
+
+// MemberSince returns when a host became an etcd member, or the zero time if that is unknown.
+func MemberSince(host fact.Set) time.Time { return etcd.MemberSince(host) }
+
+// WasMember reports whether a host may still be an etcd member that kinstall installed.
+func WasMember(inv *inventory.Inventory, facts fact.Set) bool { return etcd.WasMember(inv, facts) }
+
+// LacksData reports whether a host is known to have no etcd data.
+func LacksData(inv *inventory.Inventory, facts fact.Set) bool { return etcd.LacksData(inv, facts) }
+
+// PodPeer returns the address that the network check pod on a host must be able to reach, or "".
+func PodPeer(cluster fact.Set, host string) string { return health.PodPeer(cluster, host) }

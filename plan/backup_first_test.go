@@ -82,7 +82,7 @@ func TestBackupBeforeRiskyChanges(t *testing.T) {
 func TestBackupBeforeEncryptionKeyChange(t *testing.T) {
 	a := casWithKeys{newTestCA(t), map[string]resource.EncryptionKeyFile{"old": {Fingerprint: "of old", Length: 32}, "new": {Fingerprint: "of new", Length: 32}}}
 	old, next := encrypting(t, a, "old"), encrypting(t, a, "new")
-	prefix := old.keyring["secrets"][0].Prefix()
+	prefix := old.inputs.Keyring["secrets"][0].Prefix()
 	d := next.Diff(encryptedBy(t, a, old, next, fact.Stored{Count: 1, First: prefix, Last: prefix}))
 	if backup, _ := d.Items[0].Step.Resource.(resource.EtcdBackup); backup.Label != "encryption" {
 		t.Fatalf("the first step is %s, with the label %q", d.Items[0].Step.ID(), backup.Label)

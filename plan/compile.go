@@ -1,10 +1,14 @@
 package plan
 
 import (
+	"cmp"
+
 	"github.com/hashicorp/hcl/v2"
 
 	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // Compile returns the desired state of every host as a plan. Its parameters are:
@@ -21,14 +25,13 @@ func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, cas A
 	if s == nil {
 		return nil, diags
 	}
-	return &Plan{Inventory: inv, Steps: s.Steps, Addresses: s.Addresses, fingerprints: s.Fingerprints, keyring: s.Keyring, keys: cas.EncryptionKeys(), pki: s.PKI}, diags
+	inputs := model.Inputs{Fingerprints: s.Fingerprints, Keyring: s.Keyring, Keys: cas.EncryptionKeys(), PKI: s.PKI}
+	return &Plan{Inventory: inv, Steps: s.Steps, Addresses: s.Addresses, inputs: inputs}, diags
 }
 
-// Rotate returns a copy of the plan for use while the named CA is rotated. Normally a CA that
-// expires soon blocks the apply. The copy skips that check for this CA, because the rotation
-// replaces it.
-func (p *Plan) Rotate(ca string) *Plan {
-	other := p.clone()
-	other.rotates = ca
-	return other
+// PKIPlan returns a plan without steps, which is only good for calling Plan.CheckPKI. It is for
+// commands that must check the pki directory against the cluster but don't call Compile. The
+// parameter cas may be nil.
+func PKIPlan(inv *inventory.Inventory, cas Authorities) *Plan {
+	return &Plan{Inventory: inv, inputs: model.Inputs{PKI: cmp.Or(component.NewPKICopy(inv, cas), &resource.PKICopy{})}}
 }

@@ -81,7 +81,10 @@ func (h *runtimeHost) restart() {
 // configureNvidia changes the files as nvidia-ctk does: it adds a drop-in and the import, and
 // writes config.toml in another format.
 func (h *runtimeHost) configureNvidia() {
-	config := decodeTOML(h.content())
+	var config map[string]any
+	if err := toml.Unmarshal([]byte(h.content()), &config); err != nil {
+		h.t.Fatal(err)
+	}
 	config["imports"] = []string{confD + "/*.toml"}
 	var text bytes.Buffer
 	if err := toml.NewEncoder(&text).SetIndentTables(true).Encode(config); err != nil {

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/etcd"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -49,7 +50,7 @@ func becomes(t *testing.T, a testCA, old, next *Plan) Observed {
 			}
 		}
 		if h.Has(inventory.RoleEtcd) {
-			m := fact.EtcdMember{ID: uint64(h.Name[0]), Name: h.Name, PeerURLs: []string{peerURL(h)}, ClientURLs: []string{"https://client"}, Healthy: true}
+			m := fact.EtcdMember{ID: uint64(h.Name[0]), Name: h.Name, PeerURLs: []string{etcd.PeerURL(h)}, ClientURLs: []string{"https://client"}, Healthy: true}
 			facts.Put(fact.Key{Kind: fact.KindEtcdData, Name: layout.LogDirectory(old.Inventory)}, fact.EtcdData{MemberID: m.ID, ClusterID: storyCluster})
 			found.Members = append(found.Members, m)
 		}

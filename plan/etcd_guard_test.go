@@ -1,19 +1,14 @@
 package plan
 
 import (
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
-
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/etcd"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/resource"
-	"github.com/kinstall/kinstall/templates"
 )
 
 const testSnapshot = "etcd-20270102T030405Z-r500.db"
@@ -31,7 +26,7 @@ func (c *etcdCase) condition(host, name string, lines ...string) {
 }
 
 func (c *etcdCase) counter(value string) {
-	c.Cluster.Put(fact.Key{Kind: fact.KindEtcd, Name: counterPrefix}, fact.Etcd{Keys: map[string]string{counterPrefix + "2": value}})
+	c.Cluster.Put(fact.Key{Kind: fact.KindEtcd, Name: etcd.CounterPrefix}, fact.Etcd{Keys: map[string]string{etcd.CounterPrefix + "2": value}})
 }
 
 // The method crash marks the etcd members on the given hosts as crashed, with the given log output.
@@ -69,7 +64,7 @@ func newEtcdCase(w *world, p *Plan) *etcdCase {
 	c := &etcdCase{Observed: w.observe(p)}
 	c.members, _ = c.Cluster.EtcdMembers()
 	c.members.Revision = 600
-	c.condition("master-1", historyQuery, "snapshot "+testSnapshot, "counter 1 2 7")
+	c.condition("master-1", etcd.HistoryQuery, "snapshot "+testSnapshot, "counter 1 2 7")
 	c.counter("7")
 	return c
 }
@@ -114,21 +109,23 @@ func TestEtcdDataIsProtected(t *testing.T) {
 	}{
 		"healthy":                               {func(*etcdCase) {}, nil},
 		"a snapshot after the hosts were asked": {func(c *etcdCase) { c.counter("8") }, nil},
-		"snapshots of an earlier kinstall":      {func(c *etcdCase) { c.condition("master-1", historyQuery, "snapshot "+testSnapshot); c.counter("") }, nil},
-		"an accepted history":                   {func(c *etcdCase) { c.condition("master-1", historyQuery, "counter 9 2 7"); c.counter("") }, nil},
+		"snapshots of an earlier kinstall":      {func(c *etcdCase) { c.condition("master-1", etcd.HistoryQuery, "snapshot "+testSnapshot); c.counter("") }, nil},
+		"an accepted history":                   {func(c *etcdCase) { c.condition("master-1", etcd.HistoryQuery, "counter 9 2 7"); c.counter("") }, nil},
 		"a lagging member without a quorum":     {func(c *etcdCase) { c.members.Quorum, c.members.Revision = false, 1 }, nil},
 		"one member lost its data":              {func(c *etcdCase) { c.wipe("master-2") }, nil},
 
-		"a lower revision":   {func(c *etcdCase) { c.members.Revision = 499 }, []string{testSnapshot + " on master-1", "revision 499", restore, ".earlier-history` on master-1"}},
-		"a lower counter":    {func(c *etcdCase) { c.counter("6") }, []string{"emptied or rolled back", restore}},
-		"no counter":         {func(c *etcdCase) { c.counter("") }, []string{"emptied or rolled back", restore}},
-		"another cluster ID": {func(c *etcdCase) { c.condition("master-1", historyQuery, "snapshot "+testSnapshot, "counter 9 2 7") }, []string{"cluster ID 1, the snapshot has 9", restore}},
-		"an empty cluster beside the old data": {func(c *etcdCase) { c.counter(""); c.condition("master-0", etcdDataQuery, "moved /var/lib/etcd/old") },
+		"a lower revision": {func(c *etcdCase) { c.members.Revision = 499 }, []string{testSnapshot + " on master-1", "revision 499", restore, ".earlier-history` on master-1"}},
+		"a lower counter":  {func(c *etcdCase) { c.counter("6") }, []string{"emptied or rolled back", restore}},
+		"no counter":       {func(c *etcdCase) { c.counter("") }, []string{"emptied or rolled back", restore}},
+		"another cluster ID": {func(c *etcdCase) {
+			c.condition("master-1", etcd.HistoryQuery, "snapshot "+testSnapshot, "counter 9 2 7")
+		}, []string{"cluster ID 1, the snapshot has 9", restore}},
+		"an empty cluster beside the old data": {func(c *etcdCase) { c.counter(""); c.condition("master-0", etcd.DataQuery, "moved /var/lib/etcd/old") },
 			[]string{"member.replaced && mv -T /var/lib/etcd/old /var/lib/etcd/member", restore}},
 
 		"all data moved aside": {func(c *etcdCase) {
 			c.wipe(all...)
-			c.condition("master-2", etcdDataQuery, "no-wal", "moved /var/lib/etcd/a b")
+			c.condition("master-2", etcd.DataQuery, "no-wal", "moved /var/lib/etcd/a b")
 		},
 			[]string{"on master-0, master-1 and master-2", "on master-2 `systemctl stop etcd && mv -T '/var/lib/etcd/a b' /var/lib/etcd/member", "on master-1", restore}},
 		"two members lost their data": {func(c *etcdCase) { c.wipe("master-0", "master-1") }, []string{"not mounted", "-from master-2", restore}},
@@ -136,7 +133,7 @@ func TestEtcdDataIsProtected(t *testing.T) {
 		"only the logs are gone": {func(c *etcdCase) {
 			c.crash("", all...)
 			for _, host := range all {
-				c.condition(host, etcdDataQuery, "no-wal")
+				c.condition(host, etcd.DataQuery, "no-wal")
 			}
 		}, []string{"data is missing", restore}},
 		"two reinstalled hosts":            {func(c *etcdCase) { c.wipe("master-0", "master-2"); forget(c, "master-0", "master-2") }, []string{"on master-0 and master-2", "-from master-1"}},
@@ -173,7 +170,7 @@ func TestEtcdDataIsProtected(t *testing.T) {
 		next.members = append(slices.Clone(all), "worker-0")
 		p := compileWith(t, loadDraft(t, next), modelCA())
 		c := newEtcdCase(w, p)
-		c.condition("worker-0", historyQuery, "snapshot "+testSnapshot, "counter 9 9 9")
+		c.condition("worker-0", etcd.HistoryQuery, "snapshot "+testSnapshot, "counter 9 9 9")
 		d := c.diff(p)
 		containsInOrder(t, problemsText(d.Problems))
 		containsInOrder(t, d.byStep()[NewStepID("worker-0", EtcdUnit)].Step.Resource.(resource.Unit).BeforeStart, ".earlier-history", layout.EtcdPermit)
@@ -197,72 +194,4 @@ func TestEtcdDataIsProtected(t *testing.T) {
 			containsInOrder(t, c.diff(p).byStep()[NewStepID("master-0", EtcdUnit)].Change.Hint, tt.want...)
 		})
 	}
-}
-
-func touchFiles(t *testing.T, dir string, names ...string) {
-	t.Helper()
-	for _, name := range names {
-		file := filepath.Join(dir, name)
-		if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(file, nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-func TestEtcdGuardAndDataScripts(t *testing.T) {
-	for name, tt := range map[string]struct {
-		files  []string
-		starts bool
-		want   string
-	}{
-		"data":                        {[]string{"etcd/member/wal/0.wal"}, true, ""},
-		"a permit":                    {[]string{"permit"}, true, "no-wal\n"},
-		"no directory":                {nil, false, "no-wal\n"},
-		"a database without its log":  {[]string{"etcd/member/snap/db", "etcd/member/wal/0.tmp"}, false, "no-wal\n"},
-		"member/ was renamed":         {[]string{"etcd/member.bak/wal/0.wal", "etcd/member.bak/wal/1.wal"}, false, "no-wal\nmoved /etcd/member.bak\n"},
-		"the directory was renamed":   {[]string{"etcd.old/member/wal/0.wal"}, false, "no-wal\nmoved /etcd.old/member\n"},
-		"data that kinstall replaced": {[]string{"etcd/member.before-1/wal/0.wal", "etcd/member.removed/wal/0.wal", "etcd/member.damaged-1/wal/0.wal"}, false, "no-wal\n"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			dir := filepath.Join(t.TempDir(), "it's here")
-			touchFiles(t, dir, tt.files...)
-			guard := templates.New().Render(layout.EtcdGuardScript[1:], map[string]any{"Log": dir + "/etcd/member/wal", "Permit": dir + "/permit"})
-			if out, err := exec.Command("sh", "-c", string(guard)).CombinedOutput(); (err == nil) != tt.starts {
-				t.Errorf("the guard: %v: %s", err, out)
-			}
-			out, _ := exec.Command("sh", "-uc", etcdDataScript, "sh", dir+"/etcd").Output()
-			if diff := cmp.Diff(tt.want, strings.ReplaceAll(string(out), dir, "")); diff != "" {
-				t.Errorf("(-want +got):\n%s", diff)
-			}
-		})
-	}
-}
-
-func TestEtcdHistoryScript(t *testing.T) {
-	inv := load(t, "lab")
-	inv.Backup.Directory = filepath.Join(t.TempDir(), "it's here")
-	expect := func(want string) {
-		t.Helper()
-		if out, _ := exec.Command("sh", "-uc", historyScript, "sh", inv.Backup.Directory).Output(); string(out) != want {
-			t.Errorf("got %q, want %q", out, want)
-		}
-	}
-	accept := func() {
-		t.Helper()
-		if out, err := exec.Command("sh", "-euc", "systemctl() { :; }\n"+acceptScript(inv)).CombinedOutput(); err != nil {
-			t.Errorf("%v: %s", err, out)
-		}
-	}
-	accept()
-	touchFiles(t, inv.Backup.Directory, "new.db")
-	expect("")
-	touchFiles(t, inv.Backup.Directory, "etcd-20270101T000000Z-r99.db", "etcd-20270102T000000Z-r100-before-members.db", "etcd-20270103T000000Z-r7.db")
-	expect("snapshot etcd-20270102T000000Z-r100-before-members.db\n")
-	accept()
-	expect("")
-	touchFiles(t, inv.Backup.Directory, "etcd-20270104T000000Z-r8.db")
-	expect("snapshot etcd-20270104T000000Z-r8.db\n")
 }

@@ -280,7 +280,7 @@ func TestEtcdMembershipPlan(t *testing.T) {
 			p, observed := s.observe(t)
 			var got []string
 			delta := p.Diff(observed)
-			if diff := cmp.Diff(s.steps, tellSteps(delta.members)); diff != "" {
+			if diff := cmp.Diff(s.steps, tellSteps(delta.details.Members)); diff != "" {
 				t.Errorf("steps (-want +got):\n%s", diff)
 			}
 			for i, problem := range delta.Problems {

@@ -49,7 +49,9 @@ func TestEtcdMemberAddressChanges(t *testing.T) {
 			silent.Cluster = fact.NewSet(fact.Host{})
 			for _, observed := range []Observed{answering, silent} {
 				if test.from == "" {
-					expectSaid(t, p.movedMembers(observed), "")
+					if problems := fmt.Sprint(p.Diff(observed).Problems); strings.Contains(problems, "have new addresses") {
+						t.Error(problems)
+					}
 					continue
 				}
 				problems := p.Diff(observed).Problems
@@ -107,7 +109,7 @@ func expectNoWaitForPeers(t *testing.T, d *Delta) {
 			t.Errorf("%s waits until %s", turn.Step, before[0].Text)
 		}
 	}
-	for item, pod := range changesOfType[resource.StaticPod](d) {
+	for item, pod := range model.ChangesOf[resource.StaticPod](d.Items) {
 		if pod.WithKubelet != (pod.Name == layout.APIServerPod) {
 			t.Errorf("%s is replaced with its kubelet: %t", item.Step.ID(), pod.WithKubelet)
 		}

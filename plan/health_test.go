@@ -9,19 +9,23 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/apply"
 	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/health"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/rotate"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // healthCase is a test cluster that matches its plan. Its processes have been running for an hour.
 type healthCase struct {
-	plan   *Plan
-	o      Observed
-	health fact.Health
-	master string
+	planner apply.Ordinary
+	plan    *Plan
+	o       Observed
+	health  fact.Health
+	master  string
 }
 
 func (c *healthCase) put(host string, kind fact.Kind, name string, answer any) {
@@ -41,16 +45,16 @@ func (c *healthCase) wrongDNSService(change func(*fact.DNSService)) {
 
 func (c *healthCase) delta() *Delta {
 	c.put(Cluster, fact.KindHealth, "", c.health)
-	d := &Delta{Plan: c.plan, Observed: c.o, Unreachable: c.plan.unreachable(c.o)}
+	d := &Delta{Plan: c.plan, Observed: c.o, Unreachable: c.plan.index().Unreachable(c.o)}
 	for _, step := range c.plan.Steps {
-		change := d.diffDNSService(step)
+		change, problems := health.DiffDNSService(d.current().View, step)
+		d.Problems = append(d.Problems, problems...)
 		if change == nil {
 			change = &resource.Change{Action: resource.NoOp}
 		}
 		d.Items = append(d.Items, Item{Step: &step, Change: change})
 	}
-	d.checkHealth()
-	d.verifyUnusable()
+	d.Health = health.Check(d.current().View, d.Items, !c.planner.NoRestarts)
 	return d
 }
 
@@ -77,7 +81,7 @@ func TestHealth(t *testing.T) {
 		}, want: "APIService v1.x.example is unavailable"},
 		{name: "default RBAC", setup: func(c *healthCase) { c.health.RBAC, c.health.Controllers = binding, lease },
 			want: "ClusterRoleBinding system:controller:job-controller is missing", change: "restart " + string(model.ServerStep(master))},
-		{name: "default RBAC during a rotation", setup: func(c *healthCase) { c.health.RBAC, c.plan.rotates = binding, AuthorityEtcd }, want: "restart an API server"},
+		{name: "default RBAC during a rotation", setup: func(c *healthCase) { c.health.RBAC, c.planner = binding, rotate.Planner(AuthorityEtcd) }, want: "restart an API server"},
 		{name: "default RBAC without autoupdate", setup: func(c *healthCase) {
 			c.health.RBAC = []fact.RBACDefect{{Name: "system:kube-scheduler", Denied: "create pods/binding", Pinned: true}}
 		}, want: "autoupdate=true"},
@@ -97,13 +101,13 @@ func TestHealth(t *testing.T) {
 		}},
 		{name: "image layers", setup: func(c *healthCase) {
 			c.health.Sandboxes = sandbox
-			c.put(master, fact.KindCondition, layersQuery, []string{"7 /var/lib/containerd/snapshots"})
+			c.put(master, fact.KindCondition, health.LayersQuery, []string{"7 /var/lib/containerd/snapshots"})
 		}, want: "image layers were deleted", change: "replace " + master + "/image:" + compiled.Inventory.Runtime.SandboxImage},
 		{name: "containerd hangs", setup: func(c *healthCase) {
 			c.put(master, fact.KindUnit, layout.ContainerdUnit, fact.Unit{ActiveState: "active"})
-			c.put(master, fact.KindCondition, layersQuery, []string{"unknown"})
+			c.put(master, fact.KindCondition, health.LayersQuery, []string{"unknown"})
 		}, want: "could not check the image layers", unknown: true},
-		{name: "no nsenter", setup: func(c *healthCase) { c.put(master, fact.KindCondition, podViewToolsQuery, []string{"nsenter"}) }, want: "has no nsenter", unknown: true},
+		{name: "no nsenter", setup: func(c *healthCase) { c.put(master, fact.KindCondition, health.PodViewToolsQuery, []string{"nsenter"}) }, want: "has no nsenter", unknown: true},
 		{name: "CoreDNS gets 401", setup: func(c *healthCase) { c.health.DNSRejected = rejected },
 			want: "pod coredns-1: Unauthorized", change: "restart " + string(NewStepID(Cluster, component.DNSDeployment))},
 		{name: "CoreDNS got 401 from the previous API server", setup: func(c *healthCase) { c.health.DNSRejected = rejected; c.started(layout.APIServerPod, 10*time.Second) }},
@@ -111,7 +115,7 @@ func TestHealth(t *testing.T) {
 			c.health.DNSRejected, c.health.Webhooks = rejected, []fact.BrokenWebhook{webhook}
 		}, want: "rollout restart deployment coredns"},
 		{name: "kube-dns has another address", setup: func(c *healthCase) { c.wrongDNSService(func(*fact.DNSService) {}) },
-			want: "has the address 10.96.3.4", change: "replace " + string(NewStepID(Cluster, dnsServiceID))},
+			want: "has the address 10.96.3.4", change: "replace " + string(NewStepID(Cluster, health.DNSServiceID))},
 		{name: "the address of kube-dns is taken", setup: func(c *healthCase) { c.wrongDNSService(func(s *fact.DNSService) { s.Holder = "shop/web" }) },
 			want: "Service shop/web has taken the address"},
 		{name: "the address of kube-dns is refused", setup: func(c *healthCase) {

@@ -54,7 +54,7 @@ func (c *recordedCluster) apply(by string, p *Plan) {
 	d := c.diff(p)
 	c.write(d.HistoryAtStart(Run{By: by}))
 	c.write(d.HistoryOnSuccess(Run{By: by}))
-	if !p.limited {
+	if !p.scope.Limited {
 		c.applied = p
 	}
 }
@@ -163,7 +163,7 @@ func TestFingerprintsOfAddons(t *testing.T) {
 		if diags.HasErrors() {
 			t.Fatal(diags)
 		}
-		return p.fingerprints
+		return p.inputs.Fingerprints
 	}
 	first, second := of("small", "first"), of("small", "second")
 	for setting, value := range first {

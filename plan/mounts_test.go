@@ -100,7 +100,7 @@ func TestComponentFileIsCopiedAndMounted(t *testing.T) {
 		if tt.marked {
 			want = inventory.SecretFingerprint([]byte(tt.content))
 		}
-		if got := p.fingerprints[`controller_manager.file "/etc/cloud.conf".source`]; got != want {
+		if got := p.inputs.Fingerprints[`controller_manager.file "/etc/cloud.conf".source`]; got != want {
 			t.Errorf("%+v: the history records %q, want %q", tt, got, want)
 		}
 	}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/order"
+	"github.com/kinstall/kinstall/plan/internal/restore"
+	"github.com/kinstall/kinstall/plan/internal/takeover"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -18,7 +20,7 @@ import (
 // order.Phase lists the allowed exceptions.
 func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 	tb.Helper()
-	g := d.ordering()
+	g := d.current().Ordering()
 	step := func(i int) *Step { return nodes[i].Items[len(nodes[i].Items)-1].Step }
 	phase := func(i int) int { return slices.Index(g.Phases(), g.PhaseOf(step(i))) }
 	// latest[i] is the index of the dependency of graph node i that has the latest phase, or -1 if
@@ -185,18 +187,27 @@ func documented(t *testing.T, page, source, table string) {
 // TestRulesAreDocumented checks the table in docs/guides/changing.md against the ordering rules.
 func TestRulesAreDocumented(t *testing.T) {
 	table := "| rule | reason |\n|---|---|\n"
-	for _, r := range order.Rules() {
+	for _, r := range append(order.Rules(), restore.Rule, takeover.Rule) {
 		table += fmt.Sprintf("| `%s` | %s |\n", r.Name, r.Reason)
 	}
 	documented(t, "../docs/guides/changing.md", "plan/internal/order/rules.go", table)
 }
 
+func (d *Delta) byStep() map[StepID]*Item { return model.ItemsByID(d.Items) }
+
+// rearrange runs all ordering rules on a delta.
+func (d *Delta) rearrange() {
+	c := d.current()
+	c.Edges = nil
+	c.Reorder(func(g *order.Graph) { g.Arrange(nil, nil) })
+	*d = *d.Plan.delta(c)
+}
+
 // addedBy runs all ordering rules on a delta, and returns the edges that the named rule added.
 func addedBy(d *Delta, rule string) map[StepID][]StepID {
-	d.edges = nil
-	d.reorder(func(g *order.Graph) { g.Arrange(nil, nil) })
+	d.rearrange()
 	added := map[StepID][]StepID{}
-	for id, all := range d.edges {
+	for id, all := range d.details.Edges {
 		for _, edges := range all {
 			if edges.Rule.Name == rule {
 				added[id] = append(added[id], edges.Before...)

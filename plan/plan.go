@@ -1,6 +1,5 @@
 // Package plan compiles an inventory into steps, and compares the steps with the observed state.
-// Compile and Plan.Diff are the entry points. The packages below plan/internal hold the components,
-// the preflight checks and the ordering rules.
+// Compile and Plan.Diff are the entry points. The packages below plan/internal make the decisions.
 //
 // Everything here is pure: it uses no clock, network, files or randomness. The same inventory, lock
 // file and CAs give the same Plan, and the same Plan and Observed give the same Delta. The user is
@@ -8,11 +7,16 @@
 package plan
 
 import (
+	"slices"
 	"sync"
 
+	"github.com/kinstall/kinstall/internal/keyset"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/apply"
+	"github.com/kinstall/kinstall/plan/internal/health"
+	"github.com/kinstall/kinstall/plan/internal/keys"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
-	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // GCPercent is the recommended argument of runtime/debug.SetGCPercent for programs that make plans.
@@ -26,26 +30,10 @@ type Plan struct {
 	Steps     []Step
 	Addresses []AddressRow // the addresses and pod subnets of each host
 
-	// fingerprints holds the inventory's settings in the form that the apply history stores. It is
-	// nil if the plan does not come from Compile.
-	fingerprints map[string]string
-
-	limited   bool               // Limit excluded some hosts
-	skips     bool               // unreachable hosts are skipped
-	forgotten []string           // permanently lost hosts
-	restores  *resource.Snapshot // the backup to restore, or nil
-	rotates   string             // the CA to rotate, or ""
-	ends      TakeoverEnd        // how the plan ends a takeover from kubeadm, or ""
-	reset     *reset             // the options for resetting removed hosts; nil if they are not reset and keep their data
-	reboot    *RebootOptions     // the options of a rolling reboot, or nil
-	// checksReboots is true if the hosts are asked whether they need a reboot.
-	checksReboots bool
-	// The keyring field holds the encryption keys that are in use at the end of the apply. The keys
-	// field holds the key files in the pki directory, by name.
-	keyring resource.Keyring
-	keys    map[string]resource.EncryptionKeyFile
-	// pki describes the pki directory, for Plan.CheckPKI. It is nil if there is nothing to check.
-	pki *resource.PKICopy
+	scope   model.Scope
+	inputs  model.Inputs
+	command apply.Planner // nil for an ordinary apply
+	asks    []fact.Query  // more queries for each host
 
 	indexed sync.Once
 	cached  *model.Index
@@ -58,7 +46,7 @@ func (p *Plan) Hosts() []string {
 
 // index returns the plan's index. The steps must not change after the first call.
 func (p *Plan) index() *model.Index {
-	p.indexed.Do(func() { p.cached = model.NewIndex(p.Inventory, p.Steps, p.Addresses) })
+	p.indexed.Do(func() { p.cached = model.NewIndex(p.Inventory, p.Steps, p.Addresses, p.scope, p.inputs) })
 	return p.cached
 }
 
@@ -74,18 +62,18 @@ func (p *Plan) Limit(hosts []string) *Plan {
 		stay[h] = true
 	}
 	limited := p.clone()
-	limited.Steps, limited.limited = nil, true
+	limited.Steps, limited.scope.Limited = nil, true
 	kept := map[StepID]bool{}
 	for _, s := range p.Steps {
 		keep := stay[s.Host]
 		if s.Host == Cluster {
-			host := subjectHost(s.Resource)
+			host := model.SubjectHost(s.Resource)
 			keep = host == "" || stay[host]
 		}
 		if !keep {
 			continue
 		}
-		s.After = filterIDs(s.After, kept)
+		s.After = model.FilterIDs(s.After, kept)
 		kept[s.ID()] = true
 		limited.Steps = append(limited.Steps, s)
 	}
@@ -95,15 +83,44 @@ func (p *Plan) Limit(hosts []string) *Plan {
 // clone returns a shallow copy of the plan. The caller may modify the copy only before the copy's
 // index is built, which happens on first use.
 func (p *Plan) clone() *Plan {
-	return &Plan{Inventory: p.Inventory, Steps: p.Steps, Addresses: p.Addresses, fingerprints: p.fingerprints, limited: p.limited, skips: p.skips, forgotten: p.forgotten, restores: p.restores, rotates: p.rotates, ends: p.ends, reset: p.reset, reboot: p.reboot, checksReboots: p.checksReboots, keyring: p.keyring, keys: p.keys, pki: p.pki}
+	return &Plan{Inventory: p.Inventory, Steps: p.Steps, Addresses: p.Addresses, scope: p.scope, inputs: p.inputs, command: p.command, asks: p.asks}
 }
 
-func filterIDs(ids []StepID, kept map[StepID]bool) []StepID {
-	var rest []StepID
-	for _, id := range ids {
-		if kept[id] {
-			rest = append(rest, id)
-		}
+// Forget returns a plan that treats these hosts as permanently lost. They were removed from the
+// inventory, and kinstall no longer contacts them.
+func (p *Plan) Forget(hosts []string) *Plan {
+	if len(hosts) == 0 {
+		return p
 	}
-	return rest
+	other := p.clone()
+	other.scope.Forgotten = slices.Clone(hosts)
+	return other
 }
+
+// SkipUnreachable returns a plan that continues without unreachable hosts. See Delta.Later.
+func (p *Plan) SkipUnreachable() *Plan {
+	other := p.clone()
+	other.scope.SkipsUnreachable = true
+	return other
+}
+
+// Elsewhere returns the hosts that -limit excludes and that have the given role, in inventory
+// order. The role "" matches all hosts.
+func (p *Plan) Elsewhere(role string) []string { return p.index().Elsewhere(role) }
+
+// Departures returns the hosts to remove from the cluster, sorted by name. These are the hosts that
+// the control-plane nodes have recorded and that the inventory no longer lists.
+func (p *Plan) Departures(observed Observed) []Departure {
+	return p.planner().Departures(p.index(), observed)
+}
+
+// KeyRecord returns the newest record of the cluster's key fingerprints that a control-plane node
+// stores, or a zero record. It also lists the nodes whose copy of the pki directory is the newest
+// and can be decrypted.
+func (p *Plan) KeyRecord(observed Observed) (record keyset.Record, hosts []string) {
+	return keys.Record(p.index(), observed)
+}
+
+// Unusable returns the observed failures that keep pods from working. The failures of nodes come
+// first, in inventory order, followed by a failure of cluster DNS.
+func (p *Plan) Unusable(o Observed) []Unusable { return health.Failures(p.index(), o) }

@@ -16,7 +16,6 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
-	"github.com/kinstall/kinstall/plan/membership"
 )
 
 func TestConditionsAreDocumented(t *testing.T) {
@@ -31,7 +30,7 @@ func TestResolverIsNotCheckedWithAnOwnFile(t *testing.T) {
 	inv := load(t, "lab")
 	host, _ := inv.Host("shaolin")
 	checked := func() bool {
-		return slices.ContainsFunc(preflight.ConditionQueries(model.NewIndex(inv, nil, nil), host), func(q fact.Query) bool { return q.Name == "resolver" })
+		return slices.ContainsFunc(preflight.ConditionQueries(model.NewIndex(inv, nil, nil, model.Scope{}, model.Inputs{}), host), func(q fact.Query) bool { return q.Name == "resolver" })
 	}
 	inv.DNS.Upstreams = nil
 	before := checked()
@@ -114,7 +113,7 @@ func TestConditionsOfHosts(t *testing.T) {
 		o := Observation{Facts: fact.NewSet(fact.Host{})}
 		o.Facts.Put(fact.Key{Kind: fact.KindCondition, Name: tt.condition}, tt.lines)
 		var got []string
-		for _, p := range slices.Concat(preflight.CheckConditions(model.NewIndex(inv, nil, nil), host, o, false), preflight.CheckConditions(model.NewIndex(inv, nil, nil), host, o, true)) {
+		for _, p := range slices.Concat(preflight.CheckConditions(model.NewIndex(inv, nil, nil, model.Scope{}, model.Inputs{}), host, o, false), preflight.CheckConditions(model.NewIndex(inv, nil, nil, model.Scope{}, model.Inputs{}), host, o, true)) {
 			got = append(got, p.Summary+": "+p.Hint)
 		}
 		if diff := cmp.Diff(tt.want, got); diff != "" {
@@ -225,40 +224,6 @@ func TestPreflightForwardingChains(t *testing.T) {
 		sh.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH")}
 		if got, _ := sh.Output(); string(got) != tt.want {
 			t.Errorf("with policy %s and %q in %s: %q", tt.policy, tt.rules, tt.chain, got)
-		}
-	}
-}
-
-// If the hosts' etcd data has different cluster IDs, the ID that most hosts have identifies the
-// current cluster. If the etcd that responds has another ID, it is reported as a leftover of an
-// earlier cluster, unless it was restored from a backup.
-func TestPreflightLeftoverEtcdData(t *testing.T) {
-	memberHosts := func(clusters ...uint64) []membership.Host {
-		var memberHosts []membership.Host
-		for i, id := range clusters {
-			memberHosts = append(memberHosts, membership.Host{Host: []string{"shaolin", "wudang", "emei"}[i], Wanted: true, Directory: "/var/lib/etcd/member", Whose: fact.EtcdData{MemberID: id * 10, ClusterID: id}})
-		}
-		return memberHosts
-	}
-	for _, tt := range []struct {
-		name        string
-		memberHosts []membership.Host
-		answering   uint64
-		revision    int64
-		want        []string
-	}{
-		{"one cluster", memberHosts(7, 7, 7), 7, 1, nil},
-		{"one host of another", memberHosts(7, 7, 8), 7, 1, nil}, // this case is reported by membership.Plan instead
-		{"the earlier one answers", memberHosts(8, 7, 7), 8, 1, []string{"shaolin: its etcd still runs with the data of an earlier cluster; wudang and emei have formed a new cluster"}},
-		{"it was restored, and lost machines come back", memberHosts(8, 7, 7), 8, RevisionBump + 5000, nil},
-		{"members that are new", memberHosts(8, 0, 0), 8, 1, nil},
-	} {
-		var got []string
-		for _, p := range earlierCluster(tt.memberHosts, fact.EtcdMembers{ClusterID: tt.answering, Revision: tt.revision}) {
-			got = append(got, p.Host+": "+p.Summary)
-		}
-		if diff := cmp.Diff(tt.want, got); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", tt.name, diff)
 		}
 	}
 }

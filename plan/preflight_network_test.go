@@ -151,7 +151,7 @@ func TestPreflightKernelModules(t *testing.T) {
 		}
 		host, _ := inv.Host("huashan")
 		facts := fact.NewSet(fact.Host{Kernel: "6.1.0"})
-		for _, q := range preflight.NetworkQueries(model.NewIndex(inv, nil, nil), host) {
+		for _, q := range preflight.NetworkQueries(model.NewIndex(inv, nil, nil, model.Scope{}, model.Inputs{}), host) {
 			if q.Kind == fact.KindModule {
 				found, said := tt.modules[q.Name]
 				if !said {
@@ -173,7 +173,7 @@ func TestNetworkProbePeers(t *testing.T) {
 	inv.Network = routes
 	got := map[string][]string{}
 	for _, h := range inv.Hosts {
-		for _, peer := range preflight.PathPeers(model.NewIndex(inv, nil, nil), h) {
+		for _, peer := range preflight.PathPeers(model.NewIndex(inv, nil, nil, model.Scope{}, model.Inputs{}), h) {
 			got[h.Name] = append(got[h.Name], peer.Name)
 		}
 	}
@@ -184,7 +184,7 @@ func TestNetworkProbePeers(t *testing.T) {
 		t.Errorf("peers (-want +got):\n%s", diff)
 	}
 	inv.Network.Kind = inventory.NetworkExternal
-	if peers := preflight.PathPeers(model.NewIndex(inv, nil, nil), inv.Hosts[0]); len(peers) > 0 {
+	if peers := preflight.PathPeers(model.NewIndex(inv, nil, nil, model.Scope{}, model.Inputs{}), inv.Hosts[0]); len(peers) > 0 {
 		t.Errorf("packets of a network that is not kinstall's: %v", peers)
 	}
 }

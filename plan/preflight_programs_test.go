@@ -49,7 +49,7 @@ func TestPreflightPrograms(t *testing.T) {
 		o.Facts.Put(fact.Key{Kind: fact.KindCondition, Name: tt.condition}, strings.Split(tt.output, "\n"))
 		for risk, want := range map[bool]string{false: tt.problem, true: tt.warning} {
 			got := ""
-			for _, p := range preflight.CheckConditions(model.NewIndex(inv, nil, nil), host, o, risk) {
+			for _, p := range preflight.CheckConditions(model.NewIndex(inv, nil, nil, model.Scope{}, model.Inputs{}), host, o, risk) {
 				got += "{" + p.Summary + " " + p.Hint + "}"
 			}
 			if (got == "") != (want == "") || !strings.Contains(got, want) {

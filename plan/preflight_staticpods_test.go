@@ -33,7 +33,7 @@ func TestPreflightNamesForeignManifests(t *testing.T) {
 	}
 	inv := load(t, "lab")
 	host, _ := inv.Host("shaolin")
-	x, o := model.NewIndex(inv, nil, nil), Observation{Facts: fact.NewSet(fact.Host{})}
+	x, o := model.NewIndex(inv, nil, nil, model.Scope{}, model.Inputs{}), Observation{Facts: fact.NewSet(fact.Host{})}
 	for _, c := range preflight.HostConditions() {
 		if strings.Contains(c.Script, "cd "+ManifestDirectory) {
 			sh := exec.Command("sh", "-c", strings.ReplaceAll(c.Script, ManifestDirectory, dir))

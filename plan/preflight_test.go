@@ -49,7 +49,7 @@ func TestPreflightPodNetworks(t *testing.T) {
 		host, _ := inv.Host("huashan")
 		o := Observation{Facts: fact.NewSet(fact.Host{Interface: "ens4", MTU: tt.mtu, Links: map[string]fact.Link{"ens5": {MTU: 1500}}, Networks: tt.networks})}
 		var got []string
-		for _, p := range append(preflight.CheckLink(model.NewIndex(inv, nil, nil), host, o), preflight.CheckMTU(inv, host, o)...) {
+		for _, p := range append(preflight.CheckLink(model.NewIndex(inv, nil, nil, model.Scope{}, model.Inputs{}), host, o), preflight.CheckMTU(inv, host, o)...) {
 			got = append(got, p.Summary)
 		}
 		if diff := cmp.Diff(tt.want, got); diff != "" {
@@ -157,7 +157,7 @@ func TestPreflightDualStack(t *testing.T) {
 		o := Observation{Facts: fact.NewSet(facts)}
 		var got []string
 		for _, check := range []preflight.Check{preflight.ByInventory(preflight.CheckAddress), preflight.ByInventory(preflight.CheckInterface), preflight.CheckLink, preflight.ByInventory(preflight.CheckMTU)} {
-			for _, p := range check(model.NewIndex(inv, nil, nil), host, o) {
+			for _, p := range check(model.NewIndex(inv, nil, nil, model.Scope{}, model.Inputs{}), host, o) {
 				got = append(got, p.Summary)
 			}
 		}

@@ -1,10 +1,14 @@
 package plan
 
 import (
+	"slices"
+
 	"github.com/kinstall/kinstall/plan/fact"
-	"github.com/kinstall/kinstall/plan/internal/model"
-	"github.com/kinstall/kinstall/plan/internal/preflight"
-	"github.com/kinstall/kinstall/plan/internal/takeover"
+	"github.com/kinstall/kinstall/plan/internal/addon"
+	"github.com/kinstall/kinstall/plan/internal/etcd"
+	"github.com/kinstall/kinstall/plan/internal/health"
+	"github.com/kinstall/kinstall/plan/internal/keys"
+	"github.com/kinstall/kinstall/plan/internal/upgrade"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -12,81 +16,68 @@ import (
 // Queries returns the queries that collect a host's facts, without duplicates. For the pseudo host
 // Cluster, it returns the queries for the Kubernetes API and etcd.
 func (p *Plan) Queries(host string) []fact.Query {
-	var queries [][]fact.Query
-	for _, s := range p.index().ByHost[host] {
-		queries = append(queries, s.Resource.Queries())
-	}
-	if h, ok := p.index().Host(host); ok && !p.Dismantles() {
-		queries = append(queries, hostQueries(p, h)...)
-	}
-	asked := fact.Merge(append(queries, p.rebootQueries(host))...)
-	if host == Cluster && len(asked) > 0 { // add these queries only if some step queries the cluster anyway
-		asked = fact.Merge(asked, networkPolicyQueries(p), serviceCIDRQueries(p), healthQueries(p.Inventory))
-	}
-	if host != Cluster || !p.limited || len(asked) == 0 {
-		return asked
-	}
-	var nodes []fact.Query // with -limit, query all Node objects to get the kubelet versions of the excluded hosts
-	for _, h := range p.Inventory.Nodes() {
-		nodes = append(nodes, fact.Query{Kind: fact.KindNode, Name: h.Name})
-	}
-	return fact.Merge(asked, nodes)
-}
-
-// hostQueries returns the queries that preflight checks and Diff need in addition to the queries of
-// the host's resources.
-func hostQueries(p *Plan, h inventory.Host) [][]fact.Query {
-	return [][]fact.Query{
-		historyQueries(p, h),
-		preflight.NetworkQueries(p.index(), h), preflight.RuntimeQueries(p.Inventory, h), preflight.ConditionQueries(p.index(), h), memberQueries(p, h),
-		settingQueries(p.Inventory, h),
-		encryptionQueries(h), preflight.NginxQueries(p.Inventory, h), PodViewQueries(p.Inventory, h), nodeHealthQueries(p.Inventory, h),
-		backupQueries(p.Inventory, h), takeover.Queries(p.Inventory, h),
-	}
-}
-
-// clusterRecord returns the state file entry of a Kubernetes object or Helm release. It searches
-// the state files of all control-plane nodes, including the nodes that -limit excludes.
-func (p *Plan) clusterRecord(observed Observed, id resource.ID) (fact.Record, bool) {
-	for _, h := range ControlPlane(p.Inventory) {
-		facts, _ := observed.Learnt(h.Name)
-		if record, ok := facts.Host.State.Record(string(id)); ok {
-			return record, true
-		}
-	}
-	return fact.Record{}, false
-}
-
-// AddonQueries returns the API queries that can only be built after the hosts' state files have
-// been read. There is one query for each Helm release in the inventory or in a state file. There is
-// also one query for each object that was removed from the inventory.
-func (p *Plan) AddonQueries(observed Observed) []fact.Query {
-	var queries []fact.Query
-	shared, wanted := p.index().ClusterState(observed), map[resource.ID]bool{}
-	for _, s := range p.index().ByHost[Cluster] {
-		id := s.Resource.ID()
-		wanted[id] = true
-		if r, ok := s.Resource.(resource.Release); ok && (!r.Once || p.handoverStage(observed, r.Name) != resource.HandedOver) {
-			record, _ := p.clusterRecord(observed, id)
-			queries = append(queries, fact.Query{Kind: fact.KindRelease, Name: id.Name(), WantSHA256: record.Content})
-		}
-	}
-	for _, item := range model.Orphans(Cluster, shared, func(id resource.ID) bool { return !p.limited && !wanted[id] }) {
-		switch id := item.Step.Resource.ID(); id.Kind() {
-		case resource.KindRelease:
-			queries = append(queries, fact.Query{Kind: fact.KindRelease, Name: id.Name()})
-		case resource.KindObject:
-			queries = append(queries, fact.Query{Kind: fact.KindLiveObject, Name: id.Name()})
-		}
+	queries := p.planner().Queries(p.index(), host)
+	if h, ok := p.index().Host(host); ok {
+		return fact.Merge(queries, p.commandQueries(h))
 	}
 	return queries
 }
 
-// networkPolicyQueries returns the query that lists NetworkPolicies, if kinstall manages the pod
-// network and policy enforcement is off. The plan then warns that these policies have no effect.
-func networkPolicyQueries(p *Plan) []fact.Query {
-	if !p.Inventory.Kubernetes() || !p.Inventory.Network.Bridged() || p.Inventory.Network.Policies || p.Dismantles() {
-		return nil
+// ElsewhereQueries returns the queries for a host that -limit excludes. kinstall does not change
+// such a host, but needs its facts to check etcd's member list and the component versions. The
+// answers are stored in Observed.Elsewhere.
+func (p *Plan) ElsewhereQueries(host string) []fact.Query {
+	h, _ := p.Inventory.Host(host)
+	return p.planner().ElsewhereQueries(p.index(), h)
+}
+
+// ElsewhereAsked returns the hosts that kinstall queries although -limit excludes them. These are
+// the excluded etcd members and control-plane nodes, in inventory order.
+func (p *Plan) ElsewhereAsked() []string {
+	return slices.DeleteFunc(p.Elsewhere(""), func(name string) bool {
+		h, _ := p.Inventory.Host(name)
+		return !h.Has(inventory.RoleEtcd) && !h.Has(inventory.RoleMaster)
+	})
+}
+
+// DepartureQueries returns the cluster queries that removing these hosts requires.
+func (p *Plan) DepartureQueries(leaving []Departure) []fact.Query {
+	var queries []fact.Query
+	for _, l := range leaving {
+		queries = append(queries, resource.Drain{Node: l.Name}.Queries()...)
 	}
-	return []fact.Query{{Kind: fact.KindNetworkPolicies}}
+	return queries
+}
+
+// AddonQueries returns the API queries that can only be built after the hosts' state files have
+// been read: those for Helm releases, and for objects that were removed from the inventory.
+func (p *Plan) AddonQueries(observed Observed) []fact.Query {
+	return addon.Queries(p.index(), observed)
+}
+
+// StoredQueries returns the queries that find out which keys encrypt the objects in etcd.
+func (p *Plan) StoredQueries(observed Observed) []fact.Query {
+	return p.planner().StoredQueries(p.index(), observed)
+}
+
+// LaterQueries returns the cluster queries that only a minor upgrade of Kubernetes needs. Call it
+// after the hosts were observed, because it needs their versions.
+func (p *Plan) LaterQueries(o Observed) []fact.Query { return upgrade.Queries(p.index(), o) }
+
+// HistoryQueries returns the query that reads the snapshot counters from etcd. It returns nil if no
+// host has a counter to compare them with.
+func HistoryQueries(inv *inventory.Inventory, observed Observed) []fact.Query {
+	return etcd.HistoryQueries(inv, observed)
+}
+
+// PKIQueries returns the queries that Plan.CheckPKI needs from a control-plane node.
+func PKIQueries() []fact.Query { return keys.PKIQueries() }
+
+// DNSServiceQueries returns the query about Service kube-dns, if kinstall manages it.
+func DNSServiceQueries(inv *inventory.Inventory) []fact.Query { return health.DNSServiceQueries(inv) }
+
+// PodViewQueries returns the queries that test connectivity from a pod on a host. The parameter
+// peers lists addresses of pods on other hosts.
+func PodViewQueries(inv *inventory.Inventory, host inventory.Host, peers ...string) []fact.Query {
+	return health.PodViewQueries(inv, host, peers...)
 }

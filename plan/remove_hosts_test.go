@@ -11,7 +11,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/apply"
 	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/etcd"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -139,7 +141,7 @@ func TestHostRemovalOrder(t *testing.T) {
 					t.Errorf("the node is deleted before %s", id)
 				case onHost && drained && !waits(id, drain):
 					t.Errorf("%s does not wait for the drain", id)
-				case !onHost && drained && id != drain && item.Change.Changes() && delta.ordering().LeadsToPods(*item.Step) && !waits(id, drain):
+				case !onHost && drained && id != drain && item.Change.Changes() && delta.current().Ordering().LeadsToPods(*item.Step) && !waits(id, drain):
 					t.Errorf("%s: others lose the way to its pods before they have gone", id)
 				case id.Kind() == resource.KindEtcdKeys && item.Change.Changes() && drained && !waits(id, NewStepID(c.leaves, layout.UnitID(layout.FlannelUnit))):
 					t.Errorf("%s is changed while the host's flannel would write it again", id)
@@ -203,7 +205,7 @@ func TestEtcdMemberRemovalOrder(t *testing.T) {
 			list := fact.EtcdMembers{ClusterID: 1, Leader: 1, Quorum: true}
 			for i, h := range lab.With(inventory.RoleEtcd) {
 				gone := slices.Contains(forget, h.Name)
-				list.Members = append(list.Members, fact.EtcdMember{ID: uint64(i + 1), Name: h.Name, PeerURLs: []string{peerURL(*h)}, ClientURLs: []string{"x"}, Healthy: !gone})
+				list.Members = append(list.Members, fact.EtcdMember{ID: uint64(i + 1), Name: h.Name, PeerURLs: []string{etcd.PeerURL(*h)}, ClientURLs: []string{"x"}, Healthy: !gone})
 				if gone {
 					delete(observed.Leaving, h.Name)
 				}
@@ -294,7 +296,7 @@ func TestHostRemovalChecks(t *testing.T) {
 				c.edit(&observed)
 			}
 			var got []string
-			for _, problem := range checkDepartures(next, observed, next.Departures(observed)) {
+			for _, problem := range apply.CheckDepartures(next.index(), observed, next.Departures(observed)) {
 				if problem.Hint == "" {
 					t.Errorf("problem without a hint: %s", problem.Summary)
 				}
@@ -342,7 +344,7 @@ func TestReplacingAllControlPlaneNodesIsRefused(t *testing.T) {
 			observed.Hosts[h.Name] = o
 		}
 		c.edit(&observed)
-		if problems := checkMasters(p, observed); len(problems) != c.want {
+		if problems := apply.CheckDepartures(p.index(), observed, nil); len(problems) != c.want {
 			t.Errorf("%s: %v", c.name, problems)
 		}
 	}

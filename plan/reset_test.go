@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/etcd"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -83,7 +84,7 @@ func TestResetKeepsTheQuorum(t *testing.T) {
 	delta := resetOf(t, lab, "", func(o *Observed) {
 		list := fact.EtcdMembers{ClusterID: 1, Leader: 1, Quorum: true}
 		for i, h := range lab.With(inventory.RoleEtcd) {
-			list.Members = append(list.Members, fact.EtcdMember{ID: uint64(i + 1), Name: h.Name, PeerURLs: []string{peerURL(*h)}, ClientURLs: []string{"x"}, Healthy: h.Name != "emei"})
+			list.Members = append(list.Members, fact.EtcdMember{ID: uint64(i + 1), Name: h.Name, PeerURLs: []string{etcd.PeerURL(*h)}, ClientURLs: []string{"x"}, Healthy: h.Name != "emei"})
 			if h.Name != "wudang" {
 				o.Hosts[h.Name].Facts.Put(fact.Key{Kind: fact.KindEtcdData, Name: layout.LogDirectory(lab)}, fact.EtcdData{ClusterID: 1, MemberID: uint64(i + 1)})
 			}

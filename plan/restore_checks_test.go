@@ -158,8 +158,8 @@ func TestPlanFindsUnreadableObjects(t *testing.T) {
 			expectSaid(t, d.Problems, test.refusal)
 			if test.repairs {
 				expectChain(t, d, readKeysStep, rewriteStep, finalKeysStep)
-			} else if len(d.keys) > 0 {
-				t.Errorf("keys change: %v", d.keys)
+			} else if len(d.details.Keys) > 0 {
+				t.Errorf("keys change: %v", d.details.Keys)
 			}
 		})
 	}

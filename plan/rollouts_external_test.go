@@ -29,7 +29,8 @@ func TestExternalNetworkReadyChecks(t *testing.T) {
 	}
 	const noCNI, silent = "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady", "Kubelet stopped posting node status."
 	interrupted := func(w *world) {
-		content := settingsCheck{Delta: &Delta{Plan: settingsPlan(t, kubelets)}}.planned("node", layout.KubeletConfig)
+		steps := settingsPlan(t, kubelets).Steps
+		content := steps[slices.IndexFunc(steps, func(s Step) bool { return s.ID() == NewStepID("node", resource.File{Path: layout.KubeletConfig}.ID()) })].Resource.(resource.File).Content
 		w.write("node", layout.KubeletConfig, []byte(content), resource.Ownership{Mode: w.hosts["node"].files[layout.KubeletConfig].Mode})
 	}
 	for _, tt := range []struct {

@@ -11,6 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/settings"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -190,7 +191,7 @@ func clusterSettingCases() []settingCase {
 			copied(w)
 		}},
 		{setting: "etcd.data_dir", name: "linked", after: dataDir, hosts: copied, named: `to "/srv/etcd"`, observe: func(o Observed) {
-			o.Hosts["cp"].Facts.Put(fact.Key{Kind: fact.KindCondition, Name: sameDataDirQuery}, []string{"same"})
+			o.Hosts["cp"].Facts.Put(fact.Key{Kind: fact.KindCondition, Name: settings.SameDataDirQuery}, []string{"same"})
 		}},
 		{setting: "api_server.args.etcd-prefix", hosts: editedByHand("cp", layout.ManifestPath(layout.APIServerPod), `"--allow-privileged=true"`, "--etcd-prefix=/old"), refused: `has "/old", the inventory has "/registry"`},
 	}
@@ -221,7 +222,7 @@ func nodeSettingCases() []settingCase {
 		{setting: "kubelet.settings.cpuManagerPolicy", name: "from a flag to a setting", before: staticFlag, after: static},
 		{setting: "kubelet.settings.cpuManagerPolicy", name: "default spelled out", after: kubelet(`settings = { cpuManagerPolicy = "none" }`)},
 		{setting: "kubelet.settings.cpuManagerPolicy", name: "checkpoint kept", after: static, hosts: kubeletStopped, refused: policyRefused, observe: func(o Observed) {
-			o.Hosts["node"].Facts.Put(fact.Key{Kind: fact.KindCondition, Name: checkpointsQuery}, []string{`cpu_manager_state:"policyName":"none"`, `memory_manager_state:"policyName":"None"`})
+			o.Hosts["node"].Facts.Put(fact.Key{Kind: fact.KindCondition, Name: settings.CheckpointsQuery}, []string{`cpu_manager_state:"policyName":"none"`, `memory_manager_state:"policyName":"None"`})
 		}},
 		{setting: "kubelet.settings.cpuManagerPolicy", name: "checkpoint removed", after: static, hosts: kubeletStopped, named: `to "static"`},
 		{setting: "kubelet.settings.memoryManagerPolicy", after: kubelet(`settings = { memoryManagerPolicy = "Static" }`), refused: `has "None", the inventory has "Static"`},

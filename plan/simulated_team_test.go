@@ -17,6 +17,7 @@ import (
 
 	"github.com/kinstall/kinstall/internal/keyset"
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/keys"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -390,7 +391,7 @@ func (m *team) checkDataIsReadable() {
 func (m *team) checkKeysInUse() {
 	now := map[string][]string{}
 	for _, h := range m.w.hosts {
-		for name, path := range trustFiles {
+		for name, path := range keys.TrustFiles {
 			now[name] = append(now[name], keyset.Trusted(h.files[path].Content)...)
 		}
 		for _, path := range []string{layout.CAKeyFile, layout.SaKeyFile} {

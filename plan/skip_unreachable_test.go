@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/etcd"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -354,7 +355,7 @@ func TestSkipDuringFirstInstallation(t *testing.T) {
 		observed := w.observe(p)
 		var members fact.EtcdMembers // the member list of an etcd that was bootstrapped with all three hosts
 		for i, h := range p.Inventory.With(inventory.RoleEtcd) {
-			members.Members = append(members.Members, fact.EtcdMember{ID: uint64(i + 1), Name: h.Name, PeerURLs: []string{peerURL(*h)}})
+			members.Members = append(members.Members, fact.EtcdMember{ID: uint64(i + 1), Name: h.Name, PeerURLs: []string{etcd.PeerURL(*h)}})
 		}
 		observed.Cluster.Put(fact.EtcdMembersKey, members)
 		back := p.Diff(observed)

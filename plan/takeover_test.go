@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/keys"
 	"github.com/kinstall/kinstall/plan/internal/layout"
-	"github.com/kinstall/kinstall/plan/internal/takeover"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -263,7 +263,7 @@ resources:
   - aescbc: {keys: [{name: new, secret: AAAA}, {name: old, secret: AAAA}]}
   - identity: {}
 `))})
-	ring, encrypts := takeover.Keys(facts, nil, nil)
+	ring, encrypts := keys.OfKubeadm(facts, nil, nil)
 	if got, want := ring.Words("secrets"), "aescbc key new, also decrypts: aescbc key old, unencrypted"; !encrypts || got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -9,7 +9,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/apply"
 	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/health"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -147,8 +149,8 @@ func TestFailuresThatBreakPodsAreDrift(t *testing.T) {
 			d.Items = append(d.Items, Item{Step: &p.Steps[i], Change: &resource.Change{Action: resource.NoOp}})
 		}
 	}
-	d.verifyUnusable()
-	d.activateGates()
+	health.Check(d.current().View, d.Items, true)
+	apply.ActivateGates(d.Items, func(resource.ID) bool { return false })
 	runtime := NewStepID(name, layout.UnitID("containerd.service"))
 	if gate := d.byStep()[NewStepID(Cluster, resource.NewID(resource.KindGate, string(resource.CheckUsable)))]; !slices.Contains(gate.Step.After, runtime) {
 		t.Errorf("the gate does not wait for %s", runtime)

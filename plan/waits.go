@@ -22,7 +22,7 @@ func (d *Delta) Waits() map[StepID][]StepID { return newWaits(d).names() }
 func (d *Delta) WaitsWithRules() (waits map[StepID][]StepID, rules map[StepID]map[StepID]*Rule) {
 	w := newWaits(d)
 	rules = map[StepID]map[StepID]*Rule{}
-	for id, added := range d.edges {
+	for id, added := range d.details.Edges {
 		if i, ok := w.at[id]; ok && w.counts(i) {
 			rules[id] = w.rules(i, added)
 		}

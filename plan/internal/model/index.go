@@ -17,6 +17,8 @@ type Index struct {
 	Inventory *inventory.Inventory
 	Steps     []Step
 	Addresses []AddressRow
+	Scope
+	Inputs
 
 	HostNames    []string           // hosts that have steps, in inventory order
 	ByHost       map[string][]*Step // each host's steps, by host name
@@ -30,10 +32,35 @@ type Index struct {
 	outside map[netip.Prefix][]*inventory.Host // cache of OutsideOf
 }
 
+// Scope holds the user's choice of the hosts that a plan may leave out.
+type Scope struct {
+	Limited          bool     // -limit excluded some hosts
+	SkipsUnreachable bool     // the apply continues without unreachable hosts
+	Forgotten        []string // permanently lost hosts
+}
+
+// Inputs describes the local files that a plan was compiled from.
+type Inputs struct {
+	// Fingerprints holds the inventory's settings in the form that the apply history stores. If it
+	// is nil, the history does not record the plan.
+	Fingerprints map[string]string
+	Keyring      resource.Keyring                      // the encryption keys in use at the end of the apply
+	Keys         map[string]resource.EncryptionKeyFile // the key files in the pki directory, by name
+	PKI          *resource.PKICopy                     // the pki directory; nil if there is nothing to check
+}
+
+// View is what every stage of planning reads: the desired state and the observed state.
+type View struct {
+	Plan        *Index
+	Observed    Observed
+	Unreachable map[string]error // the plan's hosts that could not be observed
+	Leaving     []Departure      // the hosts that are being removed
+}
+
 // NewIndex indexes a plan's steps, which must not change afterwards.
-func NewIndex(inv *inventory.Inventory, steps []Step, addresses []AddressRow) *Index {
+func NewIndex(inv *inventory.Inventory, steps []Step, addresses []AddressRow, scope Scope, inputs Inputs) *Index {
 	x := &Index{
-		Inventory: inv, Steps: steps, Addresses: addresses,
+		Inventory: inv, Steps: steps, Addresses: addresses, Scope: scope, Inputs: inputs,
 		ByHost: map[string][]*Step{}, Positions: map[string]int{}, Containers: ByName(inv.ContainerHosts()), ControlPlane: inv.With(inventory.RoleMaster),
 		Subnets: map[string]AddressRow{}, outside: map[netip.Prefix][]*inventory.Host{},
 	}
@@ -139,4 +166,42 @@ func (p *Index) DrainsForUpgrade(o Observed, host string) bool {
 	node, err := o.Cluster.Node(host)
 	return version != "" && p.Inventory.Rollout.Drain && inventory.MinorsBetween(version, p.Inventory.Cluster.Version) != 0 &&
 		len(p.Inventory.Nodes()) > 1 && err == nil && node.Ready
+}
+
+// Elsewhere returns the hosts that -limit excludes and that have the given role, in
+// inventory order. The role "" matches all hosts.
+func (p *Index) Elsewhere(role string) []string {
+	var names []string
+	for _, h := range p.Inventory.Hosts {
+		if p.Limited && !p.Covers(h.Name) && (role == "" || h.Has(role)) {
+			names = append(names, h.Name)
+		}
+	}
+	return names
+}
+
+// ClusterRecord returns the state file entry of a Kubernetes object or Helm release. It searches
+// the state files of all control-plane nodes, including the nodes that -limit excludes.
+func (p *Index) ClusterRecord(observed Observed, id resource.ID) (fact.Record, bool) {
+	for _, h := range ControlPlane(p.Inventory) {
+		facts, _ := observed.Learnt(h.Name)
+		if record, ok := facts.Host.State.Record(string(id)); ok {
+			return record, true
+		}
+	}
+	return fact.Record{}, false
+}
+
+// Unreachable returns the plan's hosts that could not be observed, with the errors.
+func (p *Index) Unreachable(observed Observed) map[string]error {
+	unreachable := map[string]error{}
+	for _, host := range p.Hosts() {
+		switch o, asked := observed.Hosts[host]; {
+		case !asked:
+			unreachable[host] = fact.ErrNotObserved
+		case o.Err != nil:
+			unreachable[host] = o.Err
+		}
+	}
+	return unreachable
 }

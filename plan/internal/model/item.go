@@ -1,6 +1,7 @@
 package model
 
 import (
+	"iter"
 	"slices"
 	"sort"
 
@@ -44,13 +45,6 @@ func IsLeaving(leaving []Departure, host string) bool {
 type Item struct {
 	Step   *Step
 	Change *resource.Change
-}
-
-// Problem is a finding that must be fixed before the plan can be applied.
-type Problem struct {
-	Host    string `json:"host"`
-	Summary string `json:"summary"`
-	Hint    string `json:"hint,omitempty"`
 }
 
 // Orphans returns a deletion for each resource in a host's state file that the predicate "gone"
@@ -246,4 +240,15 @@ func DropIns(items []Item) map[StepID][]StepID {
 		}
 	}
 	return found
+}
+
+// ChangesOf returns the items that change a resource of type R, with that resource.
+func ChangesOf[R resource.Resource](items []Item) iter.Seq2[Item, R] {
+	return func(yield func(Item, R) bool) {
+		for _, item := range items {
+			if r, ok := item.Step.Resource.(R); ok && item.Change.Changes() && !yield(item, r) {
+				return
+			}
+		}
+	}
 }

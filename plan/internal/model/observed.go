@@ -135,3 +135,21 @@ func ClusterRuns(inv *inventory.Inventory, observed Observed) bool {
 		return IsRunning(server, facts) && WasHealthy(server, facts)
 	})
 }
+
+// Exists reports whether a file is known to exist on a host.
+func Exists(facts fact.Set, path string) bool {
+	found, err := facts.File(path)
+	return err == nil && found.Exists
+}
+
+// LostAddress reports whether the configured address is outdated: it is neither the host's address
+// in the inventory nor an address of the host's interfaces.
+func LostAddress(h inventory.Host, facts fact.Set, configured string) bool {
+	return configured != "" && configured != h.Address.String() && !slices.Contains(facts.Host.Addresses, configured)
+}
+
+// HasOwnCNI reports whether kinstall has installed its CNI configuration on a host.
+func HasOwnCNI(facts fact.Set) bool {
+	_, ok := facts.Host.State.Record(string(resource.File{Path: layout.CNIConfig}.ID()))
+	return ok
+}

@@ -146,3 +146,26 @@ func SortIDs(ids []StepID) []StepID {
 	}
 	return unique
 }
+
+// FilterIDs returns the IDs that are in the set.
+func FilterIDs(ids []StepID, kept map[StepID]bool) []StepID {
+	var rest []StepID
+	for _, id := range ids {
+		if kept[id] {
+			rest = append(rest, id)
+		}
+	}
+	return rest
+}
+
+// SubjectHost returns the host that a cluster-wide resource is about, such as the host of a Node
+// object or of a health check. It returns "" if there is no such host.
+func SubjectHost(r resource.Resource) string {
+	switch r := r.(type) {
+	case resource.Node:
+		return r.Name
+	case resource.Gate:
+		return r.Host
+	}
+	return ""
+}

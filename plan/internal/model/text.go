@@ -1,8 +1,10 @@
 package model
 
 import (
+	"fmt"
 	"strings"
 
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/templates"
 )
 
@@ -22,4 +24,28 @@ func Enumerate(names []string) string {
 		return strings.Join(names, "")
 	}
 	return strings.Join(names[:last], ", ") + " and " + names[last]
+}
+
+// FirstNames joins the first few names for a message, and adds "and N more" for the rest. The
+// detailed plan lists all names.
+func FirstNames(names []string) string {
+	const most = 8
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}
+
+// SomeHosts lists hosts, or the first few of many.
+func SomeHosts(names []string) string {
+	const shown = 5
+	if len(names) > shown {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+	}
+	return Enumerate(names)
+}
+
+// RestoreCommand formats a restore command for a hint.
+func RestoreCommand(inv *inventory.Inventory, args ...string) string {
+	return strings.Join(append([]string{"kinstall restore", ShellWord(inv.Path)}, args...), " ")
 }

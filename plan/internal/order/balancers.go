@@ -12,9 +12,9 @@ import (
 // the load balancers. That server is updated first, while it gets no connections. The load
 // balancers then add it back. Only after that can they drain the other servers.
 //
-// Upgrades, takeovers and restores order the load balancers themselves.
+// An upgrade orders the load balancers itself.
 func (g *Graph) resumeDrainedServer() {
-	if g.Upgrading || g.TakingOver || g.Restoring {
+	if g.Upgrading {
 		return
 	}
 	var drained, balancers, others []model.StepID
@@ -35,6 +35,6 @@ func (g *Graph) resumeDrainedServer() {
 		}
 	}
 	balancers = model.SortIDs(balancers)
-	g.follow(balancers, drained)
-	g.follow(others, balancers)
+	g.Follow(balancers, drained)
+	g.Follow(others, balancers)
 }

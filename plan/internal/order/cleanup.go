@@ -15,7 +15,7 @@ import (
 // control-plane nodes. If the apply is interrupted, the rotation therefore resumes instead of
 // starting again, and the local directory is never older than its copies.
 func (g *Graph) removeOldCALast() {
-	g.commit()
+	g.Commit()
 	at := slices.IndexFunc(g.Items, func(item model.Item) bool { return model.RemovesOldCA(item.Step.Resource) })
 	if at < 0 {
 		return
@@ -65,19 +65,19 @@ func (g *Graph) deleteLast() {
 	}
 	for _, item := range gone {
 		id, host := item.Step.ID(), item.Step.Host
-		if g.PhaseOf(item.Step) != phaseCleanup {
+		if g.PhaseOf(item.Step) != PhaseCleanup {
 			continue // drop-ins and keepalived are deleted earlier, see dropInsFirst and virtualIPMovesOnce
 		}
-		g.wait(id, changes[host]...)
-		g.wait(id, gates...)
+		g.Wait(id, changes[host]...)
+		g.Wait(id, gates...)
 		if id.Kind() == resource.KindObject { // also wait for the add-ons, because one of them may replace the object, such as CoreDNS
-			g.wait(id, addonGates...)
+			g.Wait(id, addonGates...)
 		}
 		if !isProgram(item) {
-			g.wait(id, programs[host]...)
+			g.Wait(id, programs[host]...)
 		}
 		if model.Describe(item.Step.Resource.ID()).Remade { // delete DaemonSets first, because their pods would recreate this resource
-			g.wait(id, programs[model.Cluster]...)
+			g.Wait(id, programs[model.Cluster]...)
 		}
 	}
 	g.Items = append(g.Items, gone...)
@@ -93,7 +93,7 @@ func (g *Graph) balancersLast() {
 		return id == layout.UnitID(layout.KeepalivedUnit) && !g.Plan.Inventory.VirtualAddress().IsValid() ||
 			slices.ContainsFunc(component.BalancerKinds, func(b component.BalancerKind) bool { return !b.Local && id == layout.UnitID(b.Unit) })
 	})
-	g.follow(dialled, model.StepsOf(g.Items, func(item model.Item) bool {
+	g.Follow(dialled, model.StepsOf(g.Items, func(item model.Item) bool {
 		_, names := item.Step.Resource.(resource.Block)
 		return item.Change.Changes() && (names || item.Step.Rollout != nil)
 	}))
@@ -102,7 +102,7 @@ func (g *Graph) balancersLast() {
 // networkKeysFirst deletes the old pod network's etcd keys before etcd is removed. Otherwise they
 // would remain in etcd's data, which is kept and may be used again.
 func (g *Graph) networkKeysFirst() {
-	g.follow(model.StepsOf(g.orphans, func(item model.Item) bool { return item.Step.Resource.ID() == layout.EtcdUnit }),
+	g.Follow(model.StepsOf(g.orphans, func(item model.Item) bool { return item.Step.Resource.ID() == layout.EtcdUnit }),
 		model.StepsOf(g.networkOrphans, func(item model.Item) bool { return item.Step.Resource.ID().Kind() == resource.KindEtcdKeys }))
 }
 
@@ -127,11 +127,11 @@ func (g *Graph) signersFirst() {
 			continue
 		}
 		id, host := item.Step.ID(), item.Step.Host
-		g.wait(id, signers...)
+		g.Wait(id, signers...)
 		if !r.Requested {
 			continue
 		}
-		g.follow(model.IDOf(host, resource.ServingCertificate{Certificate: r}), []model.StepID{id})
+		g.Follow(model.IDOf(host, resource.ServingCertificate{Certificate: r}), []model.StepID{id})
 		// Avoid a cycle: the controller managers already wait for the control-plane kubelets.
 		if h, _ := g.Plan.Host(host); h.Has(inventory.RoleMaster) {
 			kubelet := items[model.NewStepID(host, layout.UnitID(r.Unit))].Step
@@ -151,6 +151,6 @@ func (g *Graph) waitsForSigners(s *model.Step) bool {
 // long as they exist.
 func (g *Graph) dropInsFirst() {
 	for unit, dropIns := range model.DropIns(g.Items) {
-		g.wait(unit, dropIns...)
+		g.Wait(unit, dropIns...)
 	}
 }

@@ -44,7 +44,7 @@ func (g *Graph) changeMembers() {
 		var after []model.StepID
 		switch c.Action {
 		case membership.StartMember:
-			g.wait(unit, last...)
+			g.Wait(unit, last...)
 			last = []model.StepID{unit}
 			continue
 		case membership.ClearData:
@@ -54,7 +54,7 @@ func (g *Graph) changeMembers() {
 			after = g.readyToStart(items[unit])
 		case membership.PromoteMember:
 			step.Resource = resource.EtcdVoter{Entry: c.Entry, List: c.List}
-			if !slices.Contains(up, unit) { // wait for the member to start, unless an earlier apply has already started it
+			if !slices.Contains(up, unit) { // Wait for the member to start, unless an earlier apply has already started it
 				after = []model.StepID{unit}
 			}
 		case membership.RemoveMember:
@@ -64,9 +64,9 @@ func (g *Graph) changeMembers() {
 			}
 		}
 		if !c.Late {
-			g.wait(model.NewStepID(model.Cluster, layout.EtcdGateID), step.ID())
+			g.Wait(model.NewStepID(model.Cluster, layout.EtcdGateID), step.ID())
 			for _, id := range up {
-				g.wait(id, step.ID())
+				g.Wait(id, step.ID())
 			}
 		}
 		step.After = model.SortedIDs(slices.DeleteFunc(slices.Concat(after, last), func(id model.StepID) bool { return id == "" }))
@@ -80,12 +80,12 @@ func (g *Graph) changeMembers() {
 		if c.Action == membership.RemoveMember {
 			for _, orphan := range g.orphans {
 				if orphan.Step.ID() == unit {
-					g.wait(unit, step.ID())
+					g.Wait(unit, step.ID())
 				}
 			}
 		}
 	}
-	g.insert(steps)
+	g.Insert(steps)
 }
 
 // readyToStart returns the steps that must finish on a host before it is added to etcd's member

@@ -6,24 +6,15 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/keyring"
 	"github.com/kinstall/kinstall/plan/membership"
-	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // Graph holds the planned changes and their dependencies, which the ordering rules read and extend.
 type Graph struct {
-	Plan        *model.Index
-	Observed    model.Observed
-	Unreachable map[string]error
-	Leaving     []model.Departure
-	Members     []membership.Change    // planned changes of etcd's member list
-	Keys        []keyring.Change       // planned changes of the encryption keys
-	Keyring     resource.Keyring       // the encryption keys that API servers have after the apply
-	Restores    []resource.EtcdRestore // one for each etcd member that is restored
-	Reset       *resource.Reset        // how removed hosts are reset; nil if their data is kept
-
-	Upgrading, Restoring, Uninstalling bool
-	BackupLacksCA                      bool // the backup that is being restored does not trust the current CA
-	TakingOver                         bool // hosts are taken over from kubeadm
+	model.View
+	Scheme
+	Members   []membership.Change // planned changes of etcd's member list
+	Keys      []keyring.Change    // planned changes of the encryption keys
+	Upgrading bool
 
 	// The rules add to these fields.
 	Items    []model.Item
@@ -32,7 +23,17 @@ type Graph struct {
 
 	networkOrphans, orphans []model.Item // the planned deletions, see Arrange
 	rule                    *Rule        // the rule that is currently being applied
-	pending                 Dependencies // new dependencies that Graph.commit has not yet copied to Step.After
+	pending                 Dependencies // new dependencies that Graph.Commit has not yet copied to Step.After
+}
+
+// Scheme is the part of the order that a command may change. The zero value is the order of an
+// ordinary apply.
+type Scheme struct {
+	Rules     []Rule   // replaces the result of the function Rules
+	PhaseList []*Phase // replaces ChangePhases and UpgradePhases
+	// Place returns the phase of a step, or nil to leave the step in its usual phase.
+	Place   func(*Graph, *model.Step) *Phase
+	Removal Removal
 }
 
 // Edges lists the dependencies that one rule adds to a step. The Before slice is shared and must
@@ -45,7 +46,7 @@ type Edges struct {
 // Dependencies maps steps to the steps that they wait for.
 type Dependencies map[model.StepID][]model.StepID
 
-// The method dependencies returns each step's Step.After. Dependencies that are still pending are
+// dependencies returns each step's Step.After. Dependencies that are still pending are
 // not included.
 func (g *Graph) dependencies() Dependencies {
 	deps := make(Dependencies, len(g.Items))
@@ -55,9 +56,9 @@ func (g *Graph) dependencies() Dependencies {
 	return deps
 }
 
-// The method wait makes a step wait for other steps. The new dependencies are pending until
-// Graph.commit copies them to Step.After.
-func (g *Graph) wait(id model.StepID, before ...model.StepID) {
+// Wait makes a step wait for other steps. The new dependencies are pending until
+// Graph.Commit copies them to Step.After.
+func (g *Graph) Wait(id model.StepID, before ...model.StepID) {
 	if len(before) == 0 {
 		return
 	}
@@ -68,23 +69,23 @@ func (g *Graph) wait(id model.StepID, before ...model.StepID) {
 	g.record(id, before)
 }
 
-// The method follow makes each step in the first list wait for all steps in the second list.
-func (g *Graph) follow(later, earlier []model.StepID) {
+// Follow makes each step in the first list wait for all steps in the second list.
+func (g *Graph) Follow(later, earlier []model.StepID) {
 	for _, id := range later {
-		g.wait(id, earlier...)
+		g.Wait(id, earlier...)
 	}
 }
 
-// insert adds new steps to the graph, and records the current rule as the reason for their
+// Insert adds new steps to the graph, and records the current rule as the reason for their
 // dependencies.
-func (g *Graph) insert(items []model.Item) {
+func (g *Graph) Insert(items []model.Item) {
 	for _, item := range items {
 		g.record(item.Step.ID(), item.Step.After)
 	}
 	g.Items = append(g.Items, items...)
 }
 
-// The method record stores the current rule as the reason for the given dependencies of a step, so
+// record stores the current rule as the reason for the given dependencies of a step, so
 // that `kinstall explain` can show it.
 func (g *Graph) record(id model.StepID, before []model.StepID) {
 	if g.Edges == nil {
@@ -93,10 +94,10 @@ func (g *Graph) record(id model.StepID, before []model.StepID) {
 	g.Edges[id] = append(g.Edges[id], Edges{g.rule, before})
 }
 
-// The method commit copies the pending dependencies to Step.After. A rule calls commit only if it
+// Commit copies the pending dependencies to Step.After. A rule calls commit only if it
 // needs the complete graph, because the other rules expect Step.After to hold only the dependencies
 // that components declared.
-func (g *Graph) commit() { g.commitTo(g.Items) }
+func (g *Graph) Commit() { g.commitTo(g.Items) }
 
 func (g *Graph) commitTo(items []model.Item) {
 	if len(g.pending) == 0 {

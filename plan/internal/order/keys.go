@@ -17,7 +17,7 @@ type keyOrder struct {
 	last  []model.StepID // the steps that the next added step must wait for
 	pods  []model.StepID // the steps that start or restart API servers
 	reads []model.StepID
-	// The crossed field is true once the plan waits for all API servers to be able to read the new
+	// crossed is true once the plan waits for all API servers to be able to read the new
 	// key. That wait is added only once, before the first write with the key.
 	crossed bool
 }
@@ -51,34 +51,29 @@ func (g *Graph) changeKeys() {
 	for _, c := range g.Keys {
 		k.add(c)
 	}
-	if len(g.Keys) > 0 && len(g.Keyring) == 0 {
+	if len(g.Keys) > 0 && len(g.Plan.Keyring) == 0 {
 		for _, pod := range k.pods {
-			g.wait(pod, k.last...)
+			g.Wait(pod, k.last...)
 		}
 	}
 	for _, item := range finals {
 		k.finish(item)
 	}
-	g.insert(k.steps)
+	g.Insert(k.steps)
 }
 
-// The method add creates the step for one change of encryption keys. The last stage is an
+// add creates the step for one change of encryption keys. The last stage is an
 // exception: it writes a host's final configuration file, and the plan already has a step for that
 // file. In that stage, the method updates the existing step.
 func (k *keyOrder) add(c keyring.Change) {
-	wanted := len(k.graph.Keyring) > 0
+	wanted := len(k.graph.Plan.Keyring) > 0
 	if c.Stage != keyring.StageRead && wanted && !k.crossed {
 		k.crossed = true
 		k.last = slices.Concat(k.last, k.reads, k.pods, model.APIServerGates(k.graph.Items))
 	}
-	restoring := k.graph.Restoring
-	if c.Stage != keyring.StageRead && restoring {
-		// Wait until etcd is restored, because the restored objects must be rewritten.
-		k.last = append(k.last, model.NewStepID(model.Cluster, layout.EtcdGateID))
-	}
 	switch c.Stage {
 	case keyring.StageRewrite:
-		key := k.graph.Keyring.Of(c.Resource)[0]
+		key := k.graph.Plan.Keyring.Of(c.Resource)[0]
 		found, err := k.graph.Observed.Cluster.Stored(c.Resource)
 		k.put(model.Cluster, resource.Rewrite{Resource: c.Resource, Key: key, Found: keyring.DescribeStored(found, err == nil)})
 	case keyring.StageDrop:
@@ -94,7 +89,7 @@ func (k *keyOrder) add(c keyring.Change) {
 			item.Change.Action = resource.Update
 			item.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "no object needs the other keys any more"}}
 		}
-		k.graph.wait(item.Step.ID(), k.last...)
+		k.graph.Wait(item.Step.ID(), k.last...)
 		k.last = []model.StepID{item.Step.ID()}
 	default:
 		id := model.NewStepID(c.Host, resource.EncryptionStage{EncryptionConfig: resource.EncryptionConfig{Path: layout.EncryptionFile}, Stage: string(c.Stage)}.ID())
@@ -104,23 +99,15 @@ func (k *keyOrder) add(c keyring.Change) {
 		})
 		if c.Stage == keyring.StageRead && wanted {
 			k.reads = append(k.reads, id)
-			k.graph.wait(model.ServerStep(c.Host), id)
-		}
-		if c.Stage == keyring.StageRead {
-			for _, m := range k.graph.Restores { // the restore stops etcd only after the API servers have the backup's keys
-				k.graph.wait(model.NewStepID(m.Name, m.ID()), id)
-			}
+			k.graph.Wait(model.ServerStep(c.Host), id)
 		}
 	}
 }
 
-// The method reloads reports whether a running API server will reload its encryption configuration
+// reloads reports whether a running API server will reload its encryption configuration
 // file after this change, without a restart.
 func (k *keyOrder) reloads(c keyring.Change) bool {
-	if c.Stage == keyring.StageRead && k.graph.Restoring {
-		return false // the API server may be down until etcd is restored
-	}
-	if c.Stage != keyring.StageRead || len(k.graph.Keyring) == 0 {
+	if c.Stage != keyring.StageRead || len(k.graph.Plan.Keyring) == 0 {
 		return true
 	}
 	item := k.items[model.ServerStep(c.Host)]
@@ -144,7 +131,7 @@ func reasonOf(c keyring.Change) resource.Reason {
 	return resource.Reason{Cause: resource.Intent, Text: "all API servers must be able to read a new key before any of them writes with it"}
 }
 
-// The method put appends a step that waits for the previous one.
+// put appends a step that waits for the previous one.
 func (k *keyOrder) put(host string, r resource.Resource) {
 	step := model.Step{Host: host, Resource: r, After: slices.Clone(k.last)}
 	directory := model.NewStepID(host, resource.Directory{Path: layout.EncryptionDirectory}.ID())
@@ -161,7 +148,7 @@ func (k *keyOrder) put(host string, r resource.Resource) {
 	k.last = []model.StepID{step.ID()}
 }
 
-// The method finish orders the step that writes an API server's final encryption configuration. If
+// finish orders the step that writes an API server's final encryption configuration. If
 // the keys change in stages, the step runs after all stages. If there are no stages and the API
 // server starts or restarts, the step runs before that start. Otherwise the file changes on one API
 // server at a time.
@@ -173,17 +160,17 @@ func (k *keyOrder) finish(item *model.Item) {
 	if len(k.graph.Keys) > 0 {
 		config.Read = true
 		item.Step.Resource = config
-		k.graph.wait(item.Step.ID(), k.last...)
+		k.graph.Wait(item.Step.ID(), k.last...)
 		return
 	}
 	server := k.items[model.ServerStep(item.Step.Host)]
 	if server == nil || isWritten(server.Change.Action) {
-		k.graph.wait(model.ServerStep(item.Step.Host), item.Step.ID())
+		k.graph.Wait(model.ServerStep(item.Step.Host), item.Step.ID())
 		return
 	}
 	config.Read = true
 	item.Step.Resource = config
-	k.graph.wait(item.Step.ID(), k.last...)
+	k.graph.Wait(item.Step.ID(), k.last...)
 	k.last = []model.StepID{item.Step.ID()}
 }
 
@@ -197,7 +184,7 @@ func (g *Graph) copyKeysFirst() {
 	if len(copies) == 0 {
 		return
 	}
-	g.follow(model.StepsOf(g.Items, func(item model.Item) bool {
+	g.Follow(model.StepsOf(g.Items, func(item model.Item) bool {
 		switch item.Step.Resource.(type) {
 		case resource.AuthorityFile, resource.Certificate, resource.EncryptionConfig, resource.EncryptionStage:
 			return item.Change.Changes()

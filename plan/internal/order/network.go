@@ -40,10 +40,10 @@ func (g *Graph) switchNetwork() {
 	turn := h.depart(leaving)
 	g.removeOldNetwork(leaving, turn, h.last)
 	g.mtu(arriving, h.last[0])
-	g.insert(append(interim, h.gates...))
+	g.Insert(append(interim, h.gates...))
 }
 
-// The type handover builds the sequence of connectivity checks for a switch of pod networks. Each
+// handover builds the sequence of connectivity checks for a switch of pod networks. Each
 // check waits for the previous one.
 type handover struct {
 	inventory *inventory.Inventory
@@ -76,14 +76,14 @@ func (g *Graph) newHandover(reroutes bool) *handover {
 	return h
 }
 
-// The method gate appends a connectivity check to the sequence.
+// gate appends a connectivity check to the sequence.
 func (h *handover) gate(kind resource.CheckKind, host, text string, after []model.StepID) {
 	step := model.Step{Host: model.Cluster, Resource: resource.Gate{Check: resource.Check{Kind: kind, Host: host, Text: text}}, After: model.SortedIDs(slices.Concat(after, h.last))}
 	h.gates = append(h.gates, model.Item{Step: &step, Change: &resource.Change{Action: resource.Wait}})
 	h.last = []model.StepID{step.ID()}
 }
 
-// The method arrive orders the steps that install the new network: cluster-wide steps first, then
+// arrive orders the steps that install the new network: cluster-wide steps first, then
 // one host at a time, with a check after each host. It returns these steps, grouped by host.
 func (h *handover) arrive(g *Graph, interim []model.Item) map[string][]model.StepID {
 	arriving, ahead := map[string][]model.StepID{}, map[string]model.StepID{}
@@ -101,7 +101,7 @@ func (h *handover) arrive(g *Graph, interim []model.Item) map[string][]model.Ste
 			came = append(came, id)
 		}
 		for _, id := range came {
-			g.wait(id, h.last...)
+			g.Wait(id, h.last...)
 		}
 		return came
 	}
@@ -117,7 +117,7 @@ func (h *handover) arrive(g *Graph, interim []model.Item) map[string][]model.Ste
 	return arriving
 }
 
-// The method depart adds the connectivity checks for removing the old network, one host at a time.
+// depart adds the connectivity checks for removing the old network, one host at a time.
 // The result maps each host to the check that must pass before the old network is removed from that
 // host. Cluster-wide resources are removed first.
 func (h *handover) depart(leaving []model.Item) map[string][]model.StepID {
@@ -172,7 +172,7 @@ func (g *Graph) interimRoutes(hosts []string, leaving []model.Item) []model.Item
 	return items
 }
 
-// The method switches reports whether pod traffic between existing hosts may take a new path. That
+// switches reports whether pod traffic between existing hosts may take a new path. That
 // is the case if an old network is removed, or if a network daemon restarts.
 func (g *Graph) switches(leaving []model.Item) bool {
 	if !g.Plan.Inventory.Network.Bridged() {
@@ -193,7 +193,7 @@ func (g *Graph) switches(leaving []model.Item) bool {
 	})
 }
 
-// The method reroutes reports whether pod traffic really takes a new path. It returns false if
+// reroutes reports whether pod traffic really takes a new path. It returns false if
 // flannel only restarts with an unchanged network configuration and nothing is removed. That
 // happens when flannel is upgraded, or when the address of the API or of etcd changes.
 func (g *Graph) reroutes(leaving []model.Item) bool {
@@ -221,21 +221,21 @@ func (g *Graph) removeOldNetwork(leaving []model.Item, turn map[string][]model.S
 	}
 	for _, item := range leaving {
 		id, host := item.Step.ID(), item.Step.Host
-		g.wait(id, turn[host]...)
+		g.Wait(id, turn[host]...)
 		kind := model.Describe(item.Step.Resource.ID())
 		if kind.Remade && kind.Scope == resource.ScopeCluster {
-			g.wait(id, all...)
+			g.Wait(id, all...)
 		} else if kind.Remade {
-			g.wait(id, programs[host]...)
-			g.wait(id, programs[model.Cluster]...)
+			g.Wait(id, programs[host]...)
+			g.Wait(id, programs[model.Cluster]...)
 		}
 		if kind.Outlasts {
-			g.wait(id, end...)
+			g.Wait(id, end...)
 		}
 	}
 }
 
-// The method mtu orders a change of the pods' MTU, so that packets always fit both networks. A
+// mtu orders a change of the pods' MTU, so that packets always fit both networks. A
 // lower MTU is set before traffic takes the new path. A higher MTU is set only after no traffic
 // takes the old path.
 func (g *Graph) mtu(arriving map[string][]model.StepID, end model.StepID) {
@@ -246,11 +246,11 @@ func (g *Graph) mtu(arriving map[string][]model.StepID, end model.StepID) {
 			continue
 		}
 		if r.Grows(g.Observed.Facts(s.Host)) {
-			g.wait(s.ID(), end)
+			g.Wait(s.ID(), end)
 			continue
 		}
 		for _, id := range slices.Concat(arriving[s.Host], arriving[model.Cluster]) {
-			g.wait(id, s.ID())
+			g.Wait(id, s.ID())
 		}
 	}
 }

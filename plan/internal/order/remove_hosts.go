@@ -1,7 +1,7 @@
 package order
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
 
 	"github.com/kinstall/kinstall/plan/fact"
@@ -10,6 +10,17 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/resource"
 )
+
+// Removal describes what happens on a host that leaves the cluster. With the zero value, its
+// services stop and its data is kept.
+type Removal struct {
+	Outcome string // what the plan says about the host
+	Reason  string // what the plan says about each deletion
+	// Containers returns the step that ends the containers of a runtime.
+	Containers func(fact.Set, component.RuntimeKind) resource.Containers
+	// Finish adds steps that follow all deletions on a host, and returns them.
+	Finish func(g *Graph, host string, facts fact.Set, after []model.StepID) []model.StepID
+}
 
 // removeHosts adds the steps that remove hosts from the cluster.
 func (g *Graph) removeHosts() {
@@ -30,13 +41,13 @@ func (g *Graph) removeHosts() {
 	elsewhere = g.independent(elsewhere, remade)
 	for _, l := range g.Leaving {
 		stopped := g.removeHost(l, elsewhere)
-		for _, id := range remade { // wait until the host's daemons have stopped, because they would recreate the resource
-			g.wait(id, stopped...)
+		for _, id := range remade { // Wait until the host's daemons have stopped, because they would recreate the resource
+			g.Wait(id, stopped...)
 		}
 	}
 }
 
-// The method independent returns the steps of the first list that don't depend, even indirectly, on
+// independent returns the steps of the first list that don't depend, even indirectly, on
 // any step of the second list. The steps that write a service's files run during the service's
 // rolling update, so they inherit the service's dependencies.
 func (g *Graph) independent(some, others []model.StepID) []model.StepID {
@@ -75,19 +86,19 @@ func (g *Graph) independent(some, others []model.StepID) []model.StepID {
 func (g *Graph) removeHost(l model.Departure, elsewhere []model.StepID) (stopped []model.StepID) {
 	here, asked := g.Observed.Leaving[l.Name]
 	if !l.Forgotten && (!asked || here.Err != nil) {
-		return nil // the host is unreachable: it stays in the cluster's records, and checkDepartures reports it
+		return nil // the host is unreachable: it stays in the cluster's records, and CheckDepartures reports it
 	}
 	var last []model.StepID // steps that must finish before the host's record is deleted
 	node, err := g.Observed.Cluster.Node(l.Name)
 	if err != nil {
-		node = fact.Node{} // checkDepartures reports the error
+		node = fact.Node{} // CheckDepartures reports the error
 	}
 	if drain := (resource.Drain{Node: l.Name}); node.Exists && !l.Forgotten {
 		change, _ := drain.Diff(g.Observed.Cluster) // can't fail: the node was observed
-		drained := g.add(model.Cluster, drain, change, nil)
+		drained := g.Add(model.Cluster, drain, change, nil)
 		for i := range g.Items {
 			if item := &g.Items[i]; item.Change.Changes() && g.LeadsToPods(*item.Step) {
-				g.wait(item.Step.ID(), drained)
+				g.Wait(item.Step.ID(), drained)
 			}
 		}
 		elsewhere = append(slices.Clone(elsewhere), drained)
@@ -98,19 +109,16 @@ func (g *Graph) removeHost(l model.Departure, elsewhere []model.StepID) (stopped
 	if node.Exists {
 		orphan := resource.Orphan{Was: resource.NewID(resource.KindNode, l.Name)}
 		change, _ := orphan.Diff(fact.Set{}) // an orphan's Diff reads no facts and can't fail
-		last = append(last, g.add(model.Cluster, orphan, change, slices.Concat(last, elsewhere)))
+		last = append(last, g.Add(model.Cluster, orphan, change, slices.Concat(last, elsewhere)))
 	}
 	if l.Unknown {
 		return stopped
 	}
-	text := "removed from the inventory; its data is kept"
-	switch {
-	case l.Forgotten:
+	text := cmp.Or(g.Removal.Outcome, "removed from the inventory; its data is kept")
+	if l.Forgotten {
 		text = "permanently lost; nothing is changed on it"
-	case g.Reset != nil:
-		text = "removed from the cluster; its original state is restored"
 	}
-	g.add(model.Cluster, resource.Orphan{Was: resource.Host{Name: l.Name}.ID()},
+	g.Add(model.Cluster, resource.Orphan{Was: resource.Host{Name: l.Name}.ID()},
 		resource.Change{Action: resource.Delete, Reasons: []resource.Reason{{Cause: resource.Intent, Text: text}}}, slices.Concat(last, elsewhere))
 	return stopped
 }
@@ -124,9 +132,8 @@ func (g *Graph) Uninstall(host string) {
 }
 
 // clearHost adds the deletion of every resource in a host's state file. It stops the kubelet, then
-// the kubelet's containers, then the other services, and then deletes the remaining resources. A
-// reset also restores the host's original files and settings. The first result lists all these
-// steps. The second result lists the steps after which no service runs.
+// the kubelet's containers, then the other services, and then deletes the remaining resources. The
+// first result lists all these steps. The second result lists the steps after which no service runs.
 func (g *Graph) clearHost(host string, facts fact.Set, before []model.StepID) (all, stopped []model.StepID) {
 	state, runtime := facts.Host.State, component.RuntimeKind{}
 	for _, r := range component.RuntimeKinds() {
@@ -136,13 +143,13 @@ func (g *Graph) clearHost(host string, facts fact.Set, before []model.StepID) (a
 	}
 	first, rest := before, []model.Item(nil)
 	step := func(r resource.Resource, change resource.Change, after []model.StepID) []model.StepID {
-		id := g.add(host, r, change, after)
+		id := g.Add(host, r, change, after)
 		all = append(all, id)
 		return []model.StepID{id}
 	}
 	for _, item := range model.Orphans(host, state, func(id resource.ID) bool { return !model.RecordedOnControlPlane(id) }) {
-		if g.Reset != nil && item.Change.Changes() {
-			item.Change.Reasons = []resource.Reason{{Cause: resource.Intent, Text: "the host is reset"}}
+		if g.Removal.Reason != "" && item.Change.Changes() {
+			item.Change.Reasons = []resource.Reason{{Cause: resource.Intent, Text: g.Removal.Reason}}
 		}
 		if item.Step.Resource.ID() == layout.UnitID(layout.KubeletUnit) {
 			first = step(item.Step.Resource, *item.Change, first)
@@ -150,8 +157,10 @@ func (g *Graph) clearHost(host string, facts fact.Set, before []model.StepID) (a
 			rest = append(rest, item)
 		}
 	}
-	containers := resource.Containers{Runtime: runtime.Unit, Removed: g.Reset != nil}
-	containers.All = containers.Removed && installedRuntime(facts, runtime)
+	containers := resource.Containers{Runtime: runtime.Unit}
+	if g.Removal.Containers != nil {
+		containers = g.Removal.Containers(facts, runtime)
+	}
 	if runtime.Unit != "" && (state.Resources[string(layout.UnitID(layout.KubeletUnit))] != nil || containers.All) {
 		change, _ := containers.Diff(fact.Set{}) // reads no facts and can't fail
 		first = step(containers, change, first)
@@ -169,7 +178,7 @@ func (g *Graph) clearHost(host string, facts fact.Set, before []model.StepID) (a
 	for _, item := range rest {
 		if model.Describe(item.Step.Resource.ID()).Program() {
 			after := first
-			if g.PhaseOf(item.Step) != phaseDepartures { // keepalived is ordered separately, see virtualIPMovesOnce
+			if g.PhaseOf(item.Step) != PhaseDepartures { // keepalived is ordered separately, see virtualIPMovesOnce
 				after = nil
 			}
 			programs = append(programs, step(item.Step.Resource, *item.Change, after)...)
@@ -187,7 +196,10 @@ func (g *Graph) clearHost(host string, facts fact.Set, before []model.StepID) (a
 			step(item.Step.Resource, *item.Change, stopped)
 		}
 	}
-	return append(all, g.restoreOriginals(host, facts, all)...), stopped
+	if g.Removal.Finish != nil {
+		all = append(all, g.Removal.Finish(g, host, facts, all)...)
+	}
+	return all, stopped
 }
 
 // LeadsToPods reports whether a step configures the routes or tunnels to other hosts' pods.
@@ -195,35 +207,11 @@ func (g *Graph) LeadsToPods(s model.Step) bool {
 	return !model.IsLeaving(g.Leaving, s.Host) && (s.Successor || model.CarriesPods(s.Resource.ID()) || s.Rollout != nil && s.Rollout.Group == model.GroupNetworks)
 }
 
-// restoreOriginals adds the last step on a host that is reset, which restores the original files
-// and settings after everything else is removed. It returns nil if there is nothing to restore.
-func (g *Graph) restoreOriginals(host string, facts fact.Set, after []model.StepID) []model.StepID {
-	if g.Reset == nil {
-		return nil
-	}
-	change, err := g.Reset.Diff(facts)
-	if err != nil {
-		g.Problems = append(g.Problems, model.Problem{Host: host, Summary: fmt.Sprintf("the host's original state is unknown: %v", err), Hint: "check " + fact.OriginalsPath + " on the host"})
-		return nil
-	}
-	if !change.Changes() {
-		return nil
-	}
-	return []model.StepID{g.add(host, *g.Reset, change, after)}
-}
-
-// installedRuntime reports whether kinstall installed a host's container runtime. Only then may a
-// reset remove all containers and images, because none of them existed before kinstall.
-func installedRuntime(facts fact.Set, runtime component.RuntimeKind) bool {
-	list, err := facts.File(fact.OriginalsPath)
-	return err == nil && slices.ContainsFunc(fact.ParseOriginals(list.Content), func(o fact.Original) bool { return o.Name == runtime.Data && o.Absent() })
-}
-
-// The method add appends a step with the given dependencies, and returns its ID.
-func (g *Graph) add(host string, r resource.Resource, change resource.Change, after []model.StepID) model.StepID {
+// Add appends a step with the given dependencies, and returns its ID.
+func (g *Graph) Add(host string, r resource.Resource, change resource.Change, after []model.StepID) model.StepID {
 	step := &model.Step{Host: host, Resource: r}
 	g.Items = append(g.Items, model.Item{Step: step, Change: &change})
-	g.wait(step.ID(), after...)
+	g.Wait(step.ID(), after...)
 	return step.ID()
 }
 

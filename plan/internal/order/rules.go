@@ -14,12 +14,18 @@ type Rule struct {
 	Name   string // identifies the rule in JSON output
 	Reason string // one sentence for users; shown by `kinstall explain`, by `kinstall graph` and in the docs
 
-	apply func(*Graph) // nil if Arrange does not run the rule
+	Apply func(*Graph) // nil if Arrange does not run the rule
 }
 
 // Prerequisite is the reason that is shown for a dependency that comes from a component and not
 // from a rule.
 const Prerequisite = "a step waits for its prerequisites"
+
+// The names of the rules that commands replace or leave out.
+const (
+	KeysRule          = "encryption-keys"
+	DrainedServerRule = "drained-server"
+)
 
 // Rules returns the ordering rules in the order in which they run. A rule sees the steps that
 // earlier rules have added.
@@ -27,14 +33,13 @@ func Rules() []Rule {
 	return []Rule{
 		{"switch-network", "a new pod network replaces the old one host by host, with a connectivity check after each host", (*Graph).switchNetwork},
 		{"etcd-members", "etcd members are added and removed one at a time", (*Graph).changeMembers},
-		{"restore", "a restore copies the backup to all etcd members, stops them all, and then restarts the cluster", (*Graph).restore},
-		{"encryption-keys", "every API server must be able to decrypt what any other one writes", (*Graph).changeKeys},
+		{KeysRule, "every API server must be able to decrypt what any other one writes", (*Graph).changeKeys},
 		{"delete-last", "a resource is deleted only after its replacement is healthy and no service uses it", (*Graph).deleteLast},
 		{"remove-balancers", "a load balancer is removed only after all its clients have been updated", (*Graph).balancersLast},
 		{"network-keys", "the old pod network's keys are deleted before etcd is removed", (*Graph).networkKeysFirst},
 		{"prepare-upgrade", "an upgrade changes etcd, then the runtimes, and imports all images before it changes an API server", (*Graph).prepareUpgrade},
 		{"upgrade-balancers", "load balancers must be able to drain an API server during its upgrade", (*Graph).upgradeBalancers},
-		{"drained-server", "an API server that an interrupted apply left out of the load balancers is updated and added back before the next one restarts", (*Graph).resumeDrainedServer},
+		{DrainedServerRule, "an API server that an interrupted apply left out of the load balancers is updated and added back before the next one restarts", (*Graph).resumeDrainedServer},
 		{"version-skew", "no component may be newer than an API server, so an upgrade changes API servers, controllers, control-plane kubelets and worker kubelets in that order", (*Graph).upgradeInOrder},
 		{"upgrade-proxies", "kube-proxy is upgraded after its kubelet and all API servers", (*Graph).upgradeProxies},
 		{"add-virtual-ip", "clients switch to a virtual IP only after it is up and in every API server's certificate", (*Graph).virtualIPFirst},
@@ -48,27 +53,35 @@ func Rules() []Rule {
 		{"copy-keys", "no host uses a key before the control-plane nodes have a copy of it", (*Graph).copyKeysFirst},
 		{"forget-ca", "an old CA is deleted only after no host uses it", (*Graph).removeOldCALast},
 		{"step-before", "the phase that a step block's `before` names waits for that step block", (*Graph).stepsBeforePhases},
-		{"takeover", "a takeover from kubeadm completes each phase before it starts the next", (*Graph).takeOver},
 		// Arrange does not run this rule. AddSnapshot applies it later, when it is known which
 		// changes are postponed to another apply.
 		{"snapshot-first", "a snapshot of etcd is taken before an upgrade, a rotation or a change of members", nil},
 	}
 }
 
+// IndexOf returns the position of the named rule.
+func IndexOf(rules []Rule, name string) int {
+	return slices.IndexFunc(rules, func(r Rule) bool { return r.Name == name })
+}
+
 func ruleNamed(name string) *Rule {
 	rules := Rules()
-	return &rules[slices.IndexFunc(rules, func(r Rule) bool { return r.Name == name })]
+	return &rules[IndexOf(rules, name)]
 }
 
 // Arrange adds the deletions to the graph and runs all rules. networkOrphans holds the deletions of
 // resources that carry pod traffic, and orphans holds all other deletions.
 func (g *Graph) Arrange(networkOrphans, orphans []model.Item) {
 	g.networkOrphans, g.orphans = networkOrphans, orphans
-	for _, rule := range Rules() {
-		if rule.apply != nil {
+	rules := g.Rules
+	if rules == nil {
+		rules = Rules()
+	}
+	for _, rule := range rules {
+		if rule.Apply != nil {
 			g.rule = &rule
-			rule.apply(g)
+			rule.Apply(g)
 		}
 	}
-	g.commit()
+	g.Commit()
 }

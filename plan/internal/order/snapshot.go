@@ -12,10 +12,10 @@ import (
 func (g *Graph) AddSnapshot(snapshot model.Item) {
 	g.rule = ruleNamed("snapshot-first")
 	prerequisites := g.dependencies().Reachable(snapshot.Step.After)
-	g.follow(model.StepsOf(g.Items, func(item model.Item) bool {
+	g.Follow(model.StepsOf(g.Items, func(item model.Item) bool {
 		return item.Change.Changes() && waitsForBackup(item.Step) && !prerequisites[item.Step.ID()]
 	}), []model.StepID{snapshot.Step.ID()})
-	g.commit()
+	g.Commit()
 	g.Items = slices.Insert(g.Items, 0, snapshot)
 }
 

@@ -30,7 +30,7 @@ func (g *Graph) upgradeInOrder() {
 		steps, earlier := g.planned(p.hosts(g.Plan.Inventory), p.upgrades...), slices.Concat(beforePrevious, previous)
 		for _, id := range steps {
 			if s := items[id]; s != nil && (p != phaseControlPlaneKubelets || model.ControlPlaneRuns(g.Observed, s.Host)) {
-				g.wait(id, earlier...)
+				g.Wait(id, earlier...)
 			}
 		}
 		previous, beforePrevious = steps, previous
@@ -51,8 +51,8 @@ func (g *Graph) upgradeProxies() {
 	servers := g.planned(controlPlaneNodes(g.Plan.Inventory), layout.PodID(layout.APIServerPod))
 	for _, item := range g.Items {
 		if s := item.Step; s.Resource.ID() == layout.UnitID(layout.KubeProxyUnit) && g.remains(s) {
-			g.wait(s.ID(), model.NewStepID(s.Host, layout.UnitID(layout.KubeletUnit)))
-			g.wait(s.ID(), servers...)
+			g.Wait(s.ID(), model.NewStepID(s.Host, layout.UnitID(layout.KubeletUnit)))
+			g.Wait(s.ID(), servers...)
 		}
 	}
 }
@@ -73,8 +73,8 @@ func (g *Graph) prepareUpgrade() {
 		_, image := item.Step.Resource.(resource.Image)
 		return image && item.Change.Changes()
 	})
-	g.follow(runtimes, g.planned(inv.With(inventory.RoleEtcd), layout.EtcdUnit))
-	g.follow(model.StepsOf(g.Items, g.isAPIServer), slices.Concat(runtimes, images))
+	g.Follow(runtimes, g.planned(inv.With(inventory.RoleEtcd), layout.EtcdUnit))
+	g.Follow(model.StepsOf(g.Items, g.isAPIServer), slices.Concat(runtimes, images))
 }
 
 // upgradeBalancers updates load balancers before the API servers are upgraded. It applies only to
@@ -95,14 +95,14 @@ func (g *Graph) upgradeBalancers() {
 			// An interrupted apply left this API server drained. Updating a balancer would add the
 			// server back, so the balancers wait until the server has passed its health check. With a
 			// new VIP they can't, because the server waits for the VIP.
-			g.follow(balancers, []model.StepID{item.Step.ID()})
+			g.Follow(balancers, []model.StepID{item.Step.ID()})
 		default:
-			g.wait(item.Step.ID(), balancers...)
+			g.Wait(item.Step.ID(), balancers...)
 		}
 	}
 }
 
-// The method planned returns the plan's steps for the given resources on the given hosts. Steps on
+// planned returns the plan's steps for the given resources on the given hosts. Steps on
 // unreachable hosts are included. They never finish, so a step that waits for them does not start.
 func (g *Graph) planned(hosts []*inventory.Host, ids ...resource.ID) []model.StepID {
 	var all []model.StepID
@@ -116,7 +116,7 @@ func (g *Graph) planned(hosts []*inventory.Host, ids ...resource.ID) []model.Ste
 	return all
 }
 
-// The method remaining returns the units, static pods and gates that are not being removed.
+// remaining returns the units, static pods and gates that are not being removed.
 func (g *Graph) remaining() map[model.StepID]*model.Step {
 	steps := map[model.StepID]*model.Step{}
 	for _, item := range g.Items {
@@ -130,7 +130,7 @@ func (g *Graph) remaining() map[model.StepID]*model.Step {
 	return steps
 }
 
-// The method remains reports whether a step's resource and host are both still in the inventory.
+// remains reports whether a step's resource and host are both still in the inventory.
 func (g *Graph) remains(s *model.Step) bool {
 	_, listed := g.Plan.Host(s.Host)
 	return !isOrphan(s) && (listed || s.Host == model.Cluster)

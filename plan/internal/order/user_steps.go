@@ -16,7 +16,7 @@ func (g *Graph) commandsOneAtATime() {
 	last := map[resource.ID][]model.StepID{}
 	for _, item := range g.Items {
 		if c, ok := item.Step.Resource.(resource.Command); ok && item.Step.User != nil && item.Step.User.Name == c.Name && item.Change.Changes() {
-			g.wait(item.Step.ID(), last[c.ID()]...)
+			g.Wait(item.Step.ID(), last[c.ID()]...)
 			last[c.ID()] = []model.StepID{item.Step.ID()}
 		}
 	}
@@ -29,7 +29,7 @@ func (g *Graph) startedBeforeStopped() {
 		its := func(item model.Item) bool {
 			return item.Step.Resource.ID() == layout.UnitID(s.Unit) && item.Change.Changes()
 		}
-		g.follow(model.StepsOf(g.orphans, its), model.StepsOf(g.Items, func(item model.Item) bool { return item.Step.User == s && its(item) }))
+		g.Follow(model.StepsOf(g.orphans, its), model.StepsOf(g.Items, func(item model.Item) bool { return item.Step.User == s && its(item) }))
 	}
 }
 
@@ -60,11 +60,11 @@ func (g *Graph) stepsAfterPhases() {
 			switch gate, isGate := item.Step.Resource.(resource.Gate); {
 			case item.Change.Action == resource.NoOp || g.position(item.Step) > last:
 			case isGate && gate.Kind == resource.CheckNode:
-				g.follow(own[gate.Host], id)
+				g.Follow(own[gate.Host], id)
 			case isGate:
-				g.follow(all, id)
+				g.Follow(all, id)
 			case !model.IsPart(item, g.Observed.Facts(item.Step.Host)): // don't wait for a service's file, because the service's rolling update may write it in a later phase
-				g.follow(own[item.Step.Host], id)
+				g.Follow(own[item.Step.Host], id)
 			}
 		}
 	}
@@ -89,20 +89,20 @@ func (g *Graph) stepsBeforePhases() {
 			switch id := item.Step.ID(); {
 			case needed[id] || item.Step.User != nil || !item.Change.Changes() || g.position(item.Step) < first:
 			case id.Kind() == resource.KindObject, id.Kind() == resource.KindRelease:
-				g.wait(id, all...)
+				g.Wait(id, all...)
 			default:
-				g.wait(id, own[item.Step.Host]...)
+				g.Wait(id, own[item.Step.Host]...)
 			}
 		}
-		g.commit()
+		g.Commit()
 	}
 }
 
-// The method span returns the indices of the first and the last phase with the given name. Several
+// span returns the indices of the first and the last phase with the given name. Several
 // consecutive phases can share the name that `before` and `after` use.
 func (g *Graph) span(name string) (first, last int) {
-	first = slices.IndexFunc(g.Phases(), func(p *Phase) bool { return p.name == name })
-	for last = first; g.Phases()[last+1].name == name; {
+	first = slices.IndexFunc(g.Phases(), func(p *Phase) bool { return p.Name == name })
+	for last = first; g.Phases()[last+1].Name == name; {
 		last++
 	}
 	return first, last

@@ -23,7 +23,7 @@ func (g *Graph) virtualIPFirst() {
 	if !slices.Contains(before, gate) {
 		return // the virtual IP has no health check, because its hosts are unreachable
 	}
-	g.follow(model.StepsOf(g.Items, func(item model.Item) bool {
+	g.Follow(model.StepsOf(g.Items, func(item model.Item) bool {
 		return item.Change.Changes() && item.Change.Action != resource.Create && LeadsToEndpoint(item.Step)
 	}), before)
 }
@@ -72,7 +72,7 @@ func (g *Graph) virtualIPMovesOnce() {
 			staying = append(staying, id)
 		}
 	}
-	g.follow(leaving, coming)
-	g.follow(staying, leaving)
-	g.follow(holding, slices.Concat(leaving, coming, staying))
+	g.Follow(leaving, coming)
+	g.Follow(staying, leaving)
+	g.Follow(holding, slices.Concat(leaving, coming, staying))
 }

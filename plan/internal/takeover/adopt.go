@@ -8,6 +8,7 @@ import (
 	"github.com/kinstall/kinstall/internal/keyset"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/keys"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -25,7 +26,7 @@ var (
 	controllerID = layout.PodID(layout.ControllerPod)
 	schedulerID  = layout.PodID(layout.SchedulerPod)
 
-	// The variable services lists the services that kinstall takes over, each after the services
+	// services lists the services that kinstall takes over, each after the services
 	// that it needs.
 	services = []resource.ID{containerdID, kubeletID, layout.EtcdUnit, serverID, controllerID, schedulerID, proxyID}
 )
@@ -44,7 +45,7 @@ func Queries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 		queries = append(queries, resource.Process{Host: h.Name, Pod: etcdPod}.Query())
 	}
 	if h.Has(inventory.RoleMaster) {
-		queries = append(queries, fact.Query{Kind: fact.KindCondition, Name: keysQuery, Script: keysScript})
+		queries = append(queries, keys.KubeadmQuery())
 		for _, file := range savedCertificates {
 			queries = append(queries, fact.Query{Kind: fact.KindCertificates, Name: file})
 		}
@@ -55,9 +56,16 @@ func Queries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 // Cluster is an imported cluster as its inventory and pki directory describe it.
 type Cluster struct {
 	*model.Index
-	Keyring resource.Keyring
 	// PKI holds the fingerprints of the CAs. If it is nil, the hosts' CAs are not compared.
 	PKI keyset.Set
+}
+
+// Of returns the imported cluster of a plan.
+func Of(p *model.Index) Cluster {
+	if p.PKI == nil {
+		return Cluster{Index: p}
+	}
+	return Cluster{p, p.PKI.Keys}
 }
 
 // Adopt adjusts the facts of kubeadm's hosts, so that a plan treats kubeadm's services as running
@@ -170,7 +178,7 @@ func dropLines(facts fact.Set, condition string, drop func(string) bool) {
 	}
 }
 
-// The method "hosts" returns the reached hosts whose facts satisfy a predicate, in inventory order.
+// hosts returns the reached hosts whose facts satisfy a predicate, in inventory order.
 func (c Cluster) hosts(observed model.Observed, are func(fact.Set) bool) []string {
 	var names []string
 	for i := range c.Inventory.Hosts {

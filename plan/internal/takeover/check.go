@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/keys"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -25,12 +26,12 @@ func (c Cluster) settings() map[string]string {
 		}
 		return strings.Join(all, ",")
 	}
-	var cas, keys []string
+	var cas, rings []string
 	for _, name := range layout.AuthorityNames() {
 		cas = append(cas, c.PKI[name].Signer)
 	}
 	for _, name := range c.Keyring.Resources() {
-		keys = append(keys, name+": "+c.Keyring.Words(name))
+		rings = append(rings, name+": "+c.Keyring.Words(name))
 	}
 	endpoint := fmt.Sprint(inv.Cluster.Endpoint, inv.Cluster.Endpoint.Address)
 	if inv.LoadBalancer != nil {
@@ -48,7 +49,7 @@ func (c Cluster) settings() map[string]string {
 		"the control-plane nodes": addresses(inventory.RoleMaster),
 		"the etcd members":        addresses(inventory.RoleEtcd),
 		"the CAs":                 strings.Join(cas, ","),
-		"the encryption keys":     strings.Join(keys, ","),
+		"the encryption keys":     strings.Join(rings, ","),
 	}
 }
 
@@ -145,9 +146,9 @@ var handovers = map[resource.ID][]resource.Field{
 	},
 }
 
-// Describe completes the planned change of a step on an imported host. It names the takeover as
+// describe completes the planned change of a step on an imported host. It names the takeover as
 // the reason for a restart, and hides the credentials in kubeadm's files.
-func Describe(item model.Item, facts fact.Set) {
+func describe(item model.Item, facts fact.Set) {
 	change, id := item.Change, item.Step.Resource.ID()
 	if !isImported(facts) || !change.Changes() {
 		return
@@ -186,4 +187,27 @@ func (c Cluster) Prepare(observed model.Observed) model.Item {
 func newItem(host string, r resource.Takeover, after []model.StepID) model.Item {
 	change, _ := r.Diff(fact.Set{}) // never fails
 	return model.Item{Step: &model.Step{Host: host, Resource: r, After: model.SortedIDs(after)}, Change: &change}
+}
+
+// keepsKeys reports whether kinstall can read with every key of kubeadm's API server, and would
+// write with the same keys. kubeadm's file can then read all data after a rollback.
+func (c Cluster) keepsKeys(facts fact.Set) bool {
+	if !hasAPIServer(facts) {
+		return true
+	}
+	ring, encrypts := keys.OfKubeadm(facts, c.Keyring, nil)
+	if encrypts && len(ring) == 0 {
+		return false
+	}
+	for _, name := range append(ring.Resources(), c.Keyring.Resources()...) {
+		if !ring.Of(name)[0].Is(c.Keyring.Of(name)[0]) {
+			return false
+		}
+	}
+	for _, key := range ring.Keys() {
+		if !key.Secret() && key.Endpoint == "" && key != resource.InTheClear() {
+			return false
+		}
+	}
+	return true
 }

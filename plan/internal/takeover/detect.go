@@ -3,7 +3,7 @@
 // The takeover is an ordinary plan. Adopt gives each of kubeadm's hosts a state file in which
 // kubeadm's services are recorded as healthy, so the plan replaces them in rolling updates. Each
 // update overwrites its service's record. The remaining records therefore show how far an
-// interrupted takeover got. The ordering rule "takeover" sets the order of the updates.
+// interrupted takeover got. Phases sets the order of the updates.
 package takeover
 
 import (

@@ -1,0 +1,127 @@
+package plan
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/addon"
+	"github.com/kinstall/kinstall/plan/internal/apply"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// Delta is the difference between a plan and the observed state. It lists exactly the changes that
+// apply makes, in a valid order.
+type Delta struct {
+	Plan        *Plan
+	Observed    Observed
+	Items       []Item // every step of every reachable host, changed or not
+	Unreachable map[string]error
+	// Later lists the changes that are postponed because of unreachable hosts. See
+	// Plan.SkipUnreachable.
+	Later    []Postponed
+	Problems []Problem
+	// Risks are warnings to review before an apply.
+	Risks []Problem
+	// Disruptions lists the changed inventory settings that can cause harm. The result of
+	// Delta.Destructive includes them.
+	Disruptions []Disruption
+	// Health lists defects of the running cluster, and checks that could not run.
+	Health []HealthFinding
+	// BlockedAddons are the add-ons that are left out of Items because they would fail. Health has
+	// the reasons.
+	BlockedAddons []string
+	// Upgrade describes the version changes. It is nil if no version changes.
+	Upgrade *Upgrade
+	// Leaving lists the hosts that are being removed.
+	Leaving []Departure
+	// Turns lists the rolling updates. Each Turn updates one service on one host.
+	Turns []Turn
+
+	details apply.Delta // the planner's result; the fields above replace their counterparts in it
+}
+
+func (p *Plan) delta(d *apply.Delta) *Delta {
+	exported := &Delta{
+		Plan: p, Observed: d.Observed, Items: d.Items, Unreachable: d.Unreachable, Later: d.Later, Problems: d.Problems, Risks: d.Risks,
+		Disruptions: d.Disruptions, Health: d.Health, BlockedAddons: d.BlockedAddons, Upgrade: d.Upgrade, Leaving: d.Leaving, Turns: d.Turns, details: *d,
+	}
+	exported.details.Items = nil
+	return exported
+}
+
+// current returns the planner's form of the delta, with the changes that callers have made.
+func (d *Delta) current() *apply.Delta {
+	c := d.details
+	c.View = model.View{Plan: d.Plan.index(), Observed: d.Observed, Unreachable: d.Unreachable, Leaving: d.Leaving}
+	c.Findings = model.Findings{Problems: d.Problems, Risks: d.Risks, Health: d.Health}
+	c.Items, c.Later, c.Disruptions, c.BlockedAddons, c.Upgrade, c.Turns = d.Items, d.Later, d.Disruptions, d.BlockedAddons, d.Upgrade, d.Turns
+	return &c
+}
+
+// Summary counts the delta's changes.
+func (d *Delta) Summary() Summary { return d.current().Summary() }
+
+// Hosts returns the names of the delta's hosts. The plan's hosts come first, in inventory order.
+// They are followed by the reachable hosts that are being removed.
+func (d *Delta) Hosts() []string { return d.current().Hosts() }
+
+// Phases returns the phases that have changes, each with its hosts.
+func (d *Delta) Phases() []Phase { return d.Plan.planner().Phases(d.current()) }
+
+// PhaseTitles maps each step that the apply will run to the title of the step's phase.
+func (d *Delta) PhaseTitles() map[StepID]string { return d.current().PhaseTitles() }
+
+// impactOrder lists the impacts, the most severe first.
+var impactOrder = []Impact{ImpactDataLoss, ImpactDecryption, ImpactHostRemoval, ImpactCredentials, ImpactAPIOutage, ImpactDisruption}
+
+// Destructive returns the delta's destructive changes, the most severe first.
+func (d *Delta) Destructive() []DestructiveChange {
+	all := d.Plan.planner().Destructive(d.current())
+	slices.SortStableFunc(all, func(a, b DestructiveChange) int {
+		return cmp.Compare(slices.Index(impactOrder, a.Impact), slices.Index(impactOrder, b.Impact))
+	})
+	return all
+}
+
+// InterruptedLeases returns the names of the leader election Leases that can't be renewed while
+// this delta makes the API unavailable.
+func (d *Delta) InterruptedLeases() []string { return d.current().InterruptedLeases() }
+
+// Blocked reports whether unreachable hosts prevent the delta from being applied.
+func (d *Delta) Blocked() bool { return len(d.Unreachable) > 0 && !d.Plan.scope.SkipsUnreachable }
+
+// Skipped returns the unreachable hosts that the apply skips, in inventory order.
+func (d *Delta) Skipped() []string { return d.current().Skipped() }
+
+// TooFew returns a problem if too few hosts are reachable to continue with -skip-unreachable.
+func (d *Delta) TooFew() []Problem { return d.current().TooFew() }
+
+// History compares the inventory with the applies that the hosts have recorded.
+func (d *Delta) History() History { return d.current().History() }
+
+// HistoryAtStart returns the history file to write before the first step runs.
+func (d *Delta) HistoryAtStart(run Run) HistoryFile { return d.current().HistoryAtStart(run) }
+
+// HistoryOnSuccess returns the history file to write after all steps have succeeded.
+func (d *Delta) HistoryOnSuccess(run Run) HistoryFile { return d.current().HistoryOnSuccess(run) }
+
+// ObservedObject returns the Kubernetes object of a step, as kinstall read it from the cluster. The
+// step's change was computed from this object.
+func (d *Delta) ObservedObject(id StepID) (fact.Object, bool) {
+	if found, ok := d.details.Objects[id]; ok {
+		return found, true
+	}
+	found, err := d.Observed.Cluster.Object(resource.ID(strings.TrimPrefix(string(id), Cluster+"/")).Name())
+	return found, err == nil
+}
+
+// ManagesRelease reports whether a release (NAMESPACE/NAME) is in the inventory or was recorded by
+// an earlier apply.
+func (d *Delta) ManagesRelease(name string) bool { return addon.ManagesRelease(d.current().View, name) }
+
+// ContestedAddons returns the add-ons that Flux, Argo CD or `helm upgrade` has taken over. An apply
+// that changes one of them needs -allow-revert.
+func (d *Delta) ContestedAddons() []ContestedAddon { return d.current().AddonChanges().FindContested() }

@@ -1,0 +1,82 @@
+package addon
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// Deleted reports the data and the credentials that kinstall or Helm deletes or replaces.
+func (c Changes) Deleted() []model.DestructiveChange {
+	var data, accounts, hooks, secrets []string
+	for item, orphan := range model.ChangesOf[resource.Orphan](c.Items) {
+		switch o, isObject := resource.ParseObjectID(orphan.Was); {
+		case orphan.Was.Kind() == resource.KindRelease && len(item.Change.Fields) > 0:
+			hooks = append(hooks, orphan.Was.Name())
+		case !isObject:
+		case o.HoldsData():
+			data = append(data, o.Title())
+		case o.Kind == "ServiceAccount" && orphan.OfAddon():
+			accounts = append(accounts, o.Title())
+		}
+	}
+	for item, o := range model.ChangesOf[resource.Object](c.Items) {
+		if slices.Contains(c.Regenerated, item.Step.ID()) {
+			secrets = append(secrets, o.Title())
+		}
+	}
+	return slices.Concat(
+		model.DestructiveFor(data, inventory.ImpactDataLoss, "objects that may hold data are deleted: %s", "to keep them, put their manifests back into the add-on, or replace the addon block with a `removed` block"),
+		model.DestructiveFor(hooks, inventory.ImpactDataLoss, "the delete hooks of these releases run, and may delete data: %s", "`helm get hooks NAME -n NAMESPACE` shows what they do"),
+		model.DestructiveFor(slices.Sorted(maps.Values(c.replacedByHooks())), inventory.ImpactDataLoss, "Helm hooks delete these objects, and recreate them with new content: %s",
+			"copy their data first. Many charts can use an existing Secret instead of generating one"),
+		model.DestructiveFor(accounts, inventory.ImpactCredentials, "the tokens of deleted service accounts stop working: %s", ""),
+		model.DestructiveFor(secrets, inventory.ImpactCredentials, "the chart generates new values for %s", "to keep the current ones, set them in the add-on's values"))
+}
+
+// replacedByHooks returns the names of the objects that hooks replace, by UID.
+func (c Changes) replacedByHooks() map[string]string {
+	all := map[string]string{}
+	for _, r := range model.ChangesOf[resource.Release](c.Items) {
+		found, _ := c.Observed.Cluster.Release(r.ID().Name())
+		maps.Copy(all, found.Replaced)
+	}
+	return all
+}
+
+// DeletedByKubernetes reports the data that controllers delete as a consequence of the delta.
+func (c Changes) DeletedByKubernetes() []model.DestructiveChange {
+	var data, unchecked []string
+	for item := range model.ChangesOf[resource.Object](c.Items) {
+		data = append(data, c.Objects[item.Step.ID()].Deletes...)
+	}
+	direct := c.replacedByHooks()
+	for _, orphan := range model.ChangesOf[resource.Orphan](c.Items) {
+		if live, err := c.Observed.Cluster.LiveObject(orphan.Was.Name()); err == nil {
+			direct[live.UID] = orphan.Was.Name()
+		}
+	}
+	graph, _ := c.Observed.Cluster.Dependents()
+	deleted := maps.Clone(direct)
+	for more := len(direct) > 0; more; {
+		more = false
+		for uid, owners := range graph.Owners {
+			if _, known := deleted[uid]; !known && !slices.ContainsFunc(owners, func(owner string) bool { _, gone := deleted[owner]; return !gone }) {
+				if deleted[uid], more = "", true; graph.Data[uid] != "" {
+					data = append(data, graph.Data[uid])
+				}
+			}
+		}
+	}
+	if len(direct) > 0 && graph.Failed != "" {
+		unchecked = []string{graph.Failed}
+	}
+	slices.Sort(data)
+	return slices.Concat(
+		model.DestructiveFor(slices.Compact(data), inventory.ImpactDataLoss, "as a consequence of this plan, Kubernetes deletes %s",
+			"back up the data first. To keep an object, remove its ownerReferences, or set the retention or reclaim policy to Retain in an earlier apply"),
+		model.DestructiveFor(unchecked, inventory.ImpactDataLoss, "kinstall could not check which volumes and Secrets Kubernetes deletes with their owners: %s", "fix the cause, and plan again"))
+}

@@ -1,0 +1,34 @@
+package apply
+
+import (
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/internal/keys"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
+	"github.com/kinstall/kinstall/plan/internal/upgrade"
+)
+
+// Check is the first stage. It finds the version changes and runs the preflight checks, and returns
+// a delta without items. databaseSize is the size of data that will replace etcd's, or 0. The CA
+// replacedCA may expire soon.
+func Check(v model.View, databaseSize int64, replacedCA string) *Delta {
+	p, observed := v.Plan, v.Observed
+	d := &Delta{View: v, Upgrade: upgrade.Of(p, observed), ReplacedCA: replacedCA}
+	d.Problems = slices.Concat(
+		preflight.CheckHosts(p, observed, v.Unreachable),
+		preflight.CheckConnectivity(p, observed, v.Unreachable),
+		preflight.CheckEtcdSpace(p, observed, databaseSize),
+		preflight.CheckIdentities(p, observed),
+		preflight.CheckCAExpiry(p, observed, replacedCA),
+		preflight.CheckDrains(p, observed),
+		CheckDepartures(p, observed, v.Leaving),
+		upgrade.Check(d.Upgrade, p, observed),
+	)
+	if p.PKI != nil {
+		d.keyRecord, _ = keys.Record(p, observed)
+		d.Problems = append(d.Problems, keys.CheckInUse(p, observed, d.keyRecord)...)
+	}
+	d.Risks = slices.Concat(preflight.HostRisks(p, observed, v.Unreachable), preflight.DrainRisks(p, observed), preflight.IdlePolicies(p, observed))
+	return d
+}

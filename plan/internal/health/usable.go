@@ -1,0 +1,215 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// PodViewQueries returns the queries that test connectivity from a pod on a host. The parameter
+// peers lists addresses of pods on other hosts.
+func PodViewQueries(inv *inventory.Inventory, host inventory.Host, peers ...string) []fact.Query {
+	if !host.IsNode() {
+		return nil
+	}
+	api, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.APIIndex)
+	dns := "-"
+	if inv.DNS.Kind == component.DNSCoreDNS {
+		address, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.DNSIndex) // cannot fail, because Compile has checked that the range is large enough
+		dns = address.String()
+	}
+	name := component.NetworkCheck + ".kube-system.svc." + strings.TrimSuffix(inv.Cluster.Domain, ".")
+	return []fact.Query{{Kind: fact.KindPodView, Name: component.CheckPods, Args: append([]string{api.String(), dns, name}, peers...)}}
+}
+
+// PodPeer returns the address that the network check pod on a host must be able to reach. This is
+// the address of the check pod on the next Ready node, in the order of node names. The last node
+// uses the first node, so the checks form a ring. It returns "" if there is no other check pod.
+func PodPeer(cluster fact.Set, host string) string {
+	pods, _ := cluster.Pods(component.CheckPods)
+	pods = slices.DeleteFunc(slices.Clone(pods), func(p fact.ClusterPod) bool {
+		node, err := cluster.Node(p.Node)
+		return p.Address == "" || p.Node == host || err != nil || !node.Ready
+	})
+	for _, p := range pods {
+		if p.Node > host {
+			return p.Address
+		}
+	}
+	if len(pods) == 0 {
+		return ""
+	}
+	return pods[0].Address
+}
+
+// Unusable is a failure that keeps pods from working.
+type Unusable struct {
+	Step model.StepID // the node, or the cluster DNS Deployment
+	Text string
+	Hint string
+}
+
+// String returns the text, prefixed with the node or component that it concerns.
+func (u Unusable) String() string {
+	if u.Step.Kind() == resource.KindNode {
+		_, of, _ := strings.Cut(string(u.Step), "/")
+		return "node " + resource.ID(of).Name() + ": " + u.Text
+	}
+	return "cluster DNS: " + u.Text
+}
+
+// Failures returns the observed failures that keep pods from working. The failures of nodes come
+// first, in inventory order, followed by a failure of cluster DNS. Hosts that were not queried are
+// skipped.
+//
+// If the user provides the pod network, nodes and cluster DNS may still be waiting for that
+// network. This is not a failure. Without kube-proxy, the user's replacement may not be installed
+// yet, so Service addresses are checked only if they work on at least one node.
+func Failures(p *model.Index, o model.Observed) []Unusable {
+	inv := p.Inventory
+	pods, err := o.Cluster.Pods(component.CheckPods)
+	if err != nil {
+		return nil // no API server answered
+	}
+	on, nodeOf := map[string]fact.ClusterPod{}, map[string]string{}
+	for _, pod := range pods {
+		if known, twice := on[pod.Node]; !twice || known.Address == "" {
+			on[pod.Node] = pod
+		}
+		nodeOf[pod.Address] = pod.Node
+	}
+	var all []Unusable
+	served, complete := inv.KubeProxy.Mode != component.ProxyNone, true
+	views := map[string]fact.PodView{}
+	for host, observation := range o.Hosts {
+		if view, err := observation.Facts.PodView(component.CheckPods); observation.Err == nil && err == nil {
+			views[host] = view
+			served = served || view.API == fact.Answers
+		}
+	}
+	dns, dnsKnown := o.Cluster.Pods(component.DNSPods)
+	// Pods send DNS queries to the address that the kubelets are configured with. If the DNS
+	// Service has a different address, the queries fail even on a healthy network, so don't report
+	// a network fault.
+	service, _ := o.Cluster.DNSService()
+	served = served && !otherServiceRange(inv, service)
+	available := dnsKnown == nil && slices.ContainsFunc(dns, func(p fact.ClusterPod) bool { return p.Ready })
+	for _, h := range inv.Nodes() {
+		if observation, asked := o.Hosts[h.Name]; !asked || observation.Err != nil {
+			continue
+		}
+		found, err := o.Cluster.Node(h.Name)
+		if err != nil || !found.Exists || !found.Ready && !inv.Network.Bridged() {
+			complete = false
+			continue
+		}
+		say := func(hint, format string, args ...any) {
+			all = append(all, Unusable{model.NewStepID(model.Cluster, resource.Node{Name: h.Name}.ID()), fmt.Sprintf(format, args...), hint})
+		}
+		pod, view := on[h.Name], views[h.Name]
+		var unreached []string
+		for _, address := range slices.Sorted(maps.Keys(view.Peers)) {
+			// Don't expect an answer from a deleted pod or from a machine that is down.
+			node := nodeOf[address]
+			if peer, err := o.Cluster.Node(node); err == nil && peer.Ready && o.Hosts[node].Err == nil && view.Peers[address] == fact.Silent {
+				unreached = append(unreached, node)
+			}
+		}
+		switch trouble := found.Trouble(); {
+		case trouble != "":
+			say(fact.Hint(trouble), "%s", trouble)
+		case pod.Name == "":
+			say("", "no pod starts there: %s has no pod on this node", component.CheckPods)
+		case pod.Address == "" && pod.Trouble == "":
+			say("", "pods don't start there: %s waits for its sandbox", pod.Name)
+		case pod.Address == "":
+			say(fact.Hint(pod.Trouble), "pods don't start there: %s", pod.Trouble)
+		case len(unreached) > 0:
+			say(droppedHint(inv), "pods there can't reach pods on %s", strings.Join(unreached, ", "))
+		case served && view.API == fact.Silent:
+			say(droppedHint(inv), "pods there can't reach the API at its service address")
+		case served && available && !service.Wrong && view.DNS == fact.Silent:
+			say(droppedHint(inv), "pods there get no answer from cluster DNS")
+		case served && view.API == fact.Answers && view.Host == fact.Silent:
+			say(fmt.Sprintf("a host without a default route needs a route to the service network: run `ip route add %s dev %s`, and add the route to the host's network configuration",
+				inv.Cluster.ServiceCIDR, cmp.Or(o.Hosts[h.Name].Facts.Host.Interface, "INTERFACE")),
+				"processes on the host can't reach the API at its service address, although its pods can")
+		}
+	}
+	if dnsKnown == nil && !available && served && (complete || inv.Network.Bridged()) {
+		text, hint := "none of its pods is ready", ""
+		for _, pod := range dns {
+			if pod.Trouble != "" {
+				text, hint = text+": "+pod.Trouble, fact.Hint(pod.Trouble)
+				break
+			}
+		}
+		all = append(all, Unusable{model.NewStepID(model.Cluster, component.DNSDeployment), text, hint})
+	}
+	return all
+}
+
+// droppedHint lists likely causes when hosts reach each other but pods don't.
+func droppedHint(inv *inventory.Inventory) string {
+	const firewall = "if the hosts reach each other but pods don't, the pods' packets are dropped by a firewall "
+	if inv.Overhead() == 0 {
+		return firewall + "or by a cloud network that does not know the pods' addresses (source/destination check, allowed address pairs): docs/guides/networks.md explains how to allow them"
+	}
+	return firewall + "that blocks the network's tunnels, on a host or between hosts (docs/guides/networks.md)"
+}
+
+// verifyUnusable adds a health check for each node on which pods don't work, and for cluster DNS if
+// it is down. It plans no change, because none of the files that kinstall writes would fix these
+// failures.
+func (j *judge) verifyUnusable() {
+	unusable := Failures(j.Plan, j.Observed)
+	if len(unusable) == 0 {
+		return
+	}
+	items := model.ItemsByID(j.Items)
+	check := items[model.NewStepID(model.Cluster, resource.Object{APIVersion: "apps/v1", Kind: "DaemonSet", Namespace: "kube-system", Name: component.NetworkCheck}.ID())]
+	for _, u := range unusable {
+		item := items[u.Step]
+		if item == nil || item.Change.Action != resource.NoOp || check != nil && check.Change.Action == resource.Create && u.Step.Kind() == resource.KindNode {
+			continue
+		}
+		change := item.Change
+		change.Action, change.Hint = resource.Verify, u.Hint
+		change.Reasons = append(change.Reasons, resource.Reason{Cause: resource.Drift, Text: u.Text})
+	}
+}
+
+// registerAgain restarts the kubelets whose Node object was deleted. A kubelet registers its node
+// only when it starts.
+func (j *judge) registerAgain() {
+	var items map[model.StepID]*model.Item
+	for i := range j.Items {
+		node, ok := j.Items[i].Step.Resource.(resource.Node)
+		if !ok || j.Items[i].Change.Action != resource.Deferred {
+			continue
+		}
+		if found, err := j.Observed.Cluster.Node(node.Name); err != nil || found.Exists {
+			continue // no API server answered, or the node exists
+		}
+		if items == nil { // the index is large, so build it only when needed
+			items = model.ItemsByID(j.Items)
+		}
+		unit := items[model.NewStepID(node.Name, layout.UnitID(layout.KubeletUnit))]
+		if unit == nil || unit.Change.Action != resource.NoOp && unit.Change.Action != resource.Verify {
+			continue
+		}
+		change := unit.Change
+		change.Action = resource.Restart
+		change.Reasons = append(change.Reasons, resource.Reason{Cause: resource.Drift, Text: "restart: its node was deleted, and a kubelet registers only when it starts"})
+		j.Items[i].Change.Reasons = []resource.Reason{{Cause: resource.Drift, Text: "deleted from the cluster; its kubelet registers it again after the restart"}}
+	}
+}

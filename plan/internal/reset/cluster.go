@@ -1,0 +1,73 @@
+package reset
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/apply"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/order"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// Cluster plans the uninstall of a whole cluster. It queries each host on its own, and uses neither
+// the Kubernetes API nor etcd, because the cluster may be down.
+type Cluster struct {
+	apply.Ordinary
+	How resource.Reset
+}
+
+// Queries returns only the query for a host's original state.
+func (r Cluster) Queries(p *model.Index, host string) []fact.Query {
+	if !p.Covers(host) {
+		return nil
+	}
+	return r.How.Queries()
+}
+
+// Departures returns no hosts, because no cluster remains that they could leave.
+func (Cluster) Departures(*model.Index, model.Observed) []model.Departure { return nil }
+
+// Diff returns the delta that removes every recorded resource from every host.
+func (r Cluster) Diff(v model.View) *apply.Delta {
+	d := &apply.Delta{View: v, Scheme: order.Scheme{Removal: removal(r.How), Place: allLeave}}
+	for _, name := range v.Plan.HostNames {
+		if v.Unreachable[name] != nil {
+			continue
+		}
+		host, _ := v.Plan.Host(name)
+		problems := preflight.CheckOwner(v.Plan.Inventory, host, v.Observed.Hosts[name])
+		if len(problems) == 0 {
+			problems = checkImported(v, name)
+		}
+		if d.Problems = append(d.Problems, problems...); len(problems) == 0 {
+			d.Reorder(func(g *order.Graph) { g.Uninstall(name) })
+		}
+	}
+	for id := range v.Plan.ClusterState(v.Observed).Resources {
+		if id := resource.ID(id); id.Kind() == resource.KindHost {
+			if _, stays := v.Plan.Host(id.Name()); !stays {
+				d.Risks = append(d.Risks, model.Problem{Host: id.Name(), Summary: "was removed from the inventory, so it is not reset with the other hosts", Hint: "restore its host block first, or leave the machine as it is"})
+			}
+		}
+	}
+	slices.SortFunc(d.Risks, func(a, b model.Problem) int { return strings.Compare(a.Host, b.Host) })
+	return d
+}
+
+func allLeave(g *order.Graph, s *model.Step) *order.Phase {
+	if orphan, ok := s.Resource.(resource.Orphan); ok && !g.HandsOverVIP(orphan) {
+		return order.PhaseDepartures
+	}
+	return nil
+}
+
+// Destructive reports the loss of the whole cluster.
+func (Cluster) Destructive(d *apply.Delta) []model.DestructiveChange {
+	return slices.Concat(
+		model.DestructiveFor(hostsOf(d), inventory.ImpactDataLoss, "the reset deletes the whole cluster: all objects, containers, pod volumes and etcd snapshots on %s", "`kinstall backup` saves the cluster's objects first; it does not save volumes"),
+		model.DestructiveFor(hostsOf(d), inventory.ImpactHostRemoval, "the cluster is uninstalled from %s", ""))
+}
