@@ -159,6 +159,12 @@ func (r *run) rollBack(t *turn) error {
 	// load balancer skips an unresponsive server.
 	defer r.undrain(t)
 	e, member := r.executor, t.member()
+	for _, d := range member.Step.Rollout.Drains {
+		// An interrupted apply has removed it. The step that would add it back waits for this update.
+		if d.InEffect(e.delta.Observed) {
+			t.drained = append(t.drained, d)
+		}
+	}
 	report := r.reporter(member)
 	if e.runByKubeadm(member) {
 		return r.rollBackToKubeadm(t)
