@@ -22,7 +22,7 @@ func objectCanaries(t *testing.T, w *addonWorld) {
 		for round := range 2 {
 			var documents []string
 			for _, object := range canaries.Objects("app") {
-				documents = append(documents, string(check[[]byte](t)(json.Marshal(object))))
+				documents = append(documents, string(must[[]byte](t)(json.Marshal(object))))
 			}
 			if round > 0 {
 				w.kubectl(t, "set env deployment/app -n "+namespace, "API_TOKEN="+canaries.Value(), "OTHER="+canaries.Value())

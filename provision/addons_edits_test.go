@@ -40,7 +40,7 @@ var spellings = map[string][]string{
 func randomEdits(t *testing.T, w *addonWorld) {
 	for name, value := range map[string]string{"rapid.seed": "1", "rapid.checks": "4", "rapid.shrinktime": "1ms", "rapid.nofailfile": "true"} {
 		if given := flag.Lookup(name); given.Value.String() == given.DefValue {
-			check[bool](t)(true, given.Value.Set(value))
+			must[bool](t)(true, given.Value.Set(value))
 		}
 	}
 	w.put(t, "crd.yaml", crd("Widget", "Cluster"))

@@ -135,7 +135,7 @@ func runningHelm(t *testing.T, w *addonWorld) {
 	const hook = "---\napiVersion: batch/v1\nkind: Job\nmetadata: {name: migrate, annotations: {helm.sh/hook: pre-upgrade}}\nspec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: none}]}}}\n"
 	block := w.chart(t, "busy", valueChart+hook)
 	w.apply(t, block)
-	check[components.Mirror](t)(w.builder(t).BuildHelm(t.Context()))
+	must[components.Mirror](t)(w.builder(t).BuildHelm(t.Context()))
 	upgrade := w.command(filepath.Join(w.mirror.Dir, components.Helm), strings.Fields("upgrade busy ./busy -n busy --set x=9")...)
 	if err := upgrade.Start(); err != nil {
 		t.Fatal(err)
@@ -188,7 +188,7 @@ webhooks:
 // gitOpsGuide follows the guide with its own blocks. The helm command upgrades the release in place
 // of Flux's helm-controller, which uses the same library and adds the same label.
 func gitOpsGuide(t *testing.T, w *addonWorld) {
-	guide := check[[]byte](t)(os.ReadFile("../docs/guides/gitops.md"))
+	guide := must[[]byte](t)(os.ReadFile("../docs/guides/gitops.md"))
 	var examples []string
 	for _, match := range regexp.MustCompile("(?s)```hcl\n(.*?)```").FindAllSubmatch(guide, -1) {
 		examples = append(examples, string(match[1]))
@@ -199,7 +199,7 @@ func gitOpsGuide(t *testing.T, w *addonWorld) {
 	for _, name := range []string{"cilium", "ingress"} {
 		w.chart(t, name, valueChart)
 		w.helm(t, "package "+name)
-		w.put(t, "addons/"+name+".tgz", string(check[[]byte](t)(os.ReadFile(filepath.Join(w.dir, name+"-1.0.0.tgz")))))
+		w.put(t, "addons/"+name+".tgz", string(must[[]byte](t)(os.ReadFile(filepath.Join(w.dir, name+"-1.0.0.tgz")))))
 	}
 	w.apply(t, bootstrap, managed)
 

@@ -358,7 +358,7 @@ func renamedRelease(t *testing.T, w *addonWorld) {
 	w.blocks = strings.Replace(old, `addon "rename"`, `addon "renamed"`, 1)
 	d, f := w.plan(t)
 	d.Items = slices.DeleteFunc(d.Items, func(item plan.Item) bool { return item.Change.Action == resource.Delete }) // simulates Ctrl-C before the deletions
-	check[*Report](t)((&Executor{Fleet: f}).Apply(t.Context(), d))
+	must[*Report](t)((&Executor{Fleet: f}).Apply(t.Context(), d))
 	f.Close()
 	shows(t, w.apply(t, w.blocks), "- release rename/rename", "its hooks do not run")
 	w.expect(t, before, "get configmaps -n rename", uids)

@@ -82,9 +82,9 @@ webhooks:
 `))
 	_, f := w.plan(t)
 	defer f.Close()
-	client := check[*cluster.Client](t)(f.Kubernetes(t.Context(), []string{"emei"}))
+	client := must[*cluster.Client](t)(f.Kubernetes(t.Context(), []string{"emei"}))
 	defer client.Close()
-	broken := func() string { return fmt.Sprint(check[fact.Health](t)(client.Health(t.Context(), false)).Webhooks) }
+	broken := func() string { return fmt.Sprint(must[fact.Health](t)(client.Health(t.Context(), false)).Webhooks) }
 	w.kubectl(t, "run sidecar --image none")
 	if found := broken(); found != "[]" {
 		t.Errorf("no pod has opted in, but the health check finds %s", found)

@@ -46,7 +46,7 @@ type failer interface {
 	Fatalf(format string, args ...any)
 }
 
-func check[T any](t failer) func(T, error) T {
+func must[T any](t failer) func(T, error) T {
 	return func(value T, err error) T {
 		t.Helper()
 		if err != nil {
@@ -66,8 +66,8 @@ func newAddonWorld(t *testing.T) *addonWorld {
 	if err != nil && os.Getenv("KINSTALL_E2E") != "required" {
 		t.Skipf("the lab's components can't be built here: %v", err)
 	}
-	w.mirror = check[components.Mirror](t)(mirror, err)
-	w.store = check[*pki.Store](t)(pki.Open(filepath.Join(w.dir, "pki"), pki.Options{}))
+	w.mirror = must[components.Mirror](t)(mirror, err)
+	w.store = must[*pki.Store](t)(pki.Open(filepath.Join(w.dir, "pki"), pki.Options{}))
 	inv := w.inventory(t)
 	if err := w.store.Create(plan.NewAuthority(inv, plan.AuthorityKubernetes)); err != nil {
 		t.Fatal(err)
@@ -96,7 +96,7 @@ func newAddonWorld(t *testing.T) *addonWorld {
 		"--tls-cert-file", "server.crt", "--tls-private-key-file", "server.key", "--client-ca-file", "ca.crt",
 		"--service-account-issuer", "https://kubernetes.default.svc", "--service-account-key-file", "server.crt", "--service-account-signing-key-file", "server.key",
 		"--service-cluster-ip-range", "10.96.0.0/16", "--disable-admission-plugins", "ServiceAccount", "--allow-privileged", "--endpoint-reconciler-type", "none")
-	for deadline := time.Now().Add(3 * time.Minute); ; time.Sleep(checkInterval) {
+	for deadline := time.Now().Add(3 * time.Minute); ; time.Sleep(300 * time.Millisecond) {
 		if out, err := w.command(w.kubernetes("kubectl"), "get", "--raw", "/readyz").CombinedOutput(); err == nil {
 			break
 		} else if t.Failed() || time.Now().After(deadline) {
@@ -108,7 +108,7 @@ func newAddonWorld(t *testing.T) *addonWorld {
 }
 
 func (w *addonWorld) builder(t *testing.T) *components.Builder {
-	return &components.Builder{CacheDir: check[string](t)(components.DefaultCacheDir()), Versions: components.Default(), Log: t.Logf}
+	return &components.Builder{CacheDir: must[string](t)(components.DefaultCacheDir()), Versions: components.Default(), Log: t.Logf}
 }
 
 func (w *addonWorld) kubernetes(file string) string {
@@ -163,7 +163,7 @@ func (w *addonWorld) kubectl(t failer, args string, more ...string) string {
 // helm runs the real helm command.
 func (w *addonWorld) helm(t *testing.T, args string) string {
 	t.Helper()
-	check[components.Mirror](t)(w.builder(t).BuildHelm(t.Context()))
+	must[components.Mirror](t)(w.builder(t).BuildHelm(t.Context()))
 	return w.run(t, filepath.Join(w.mirror.Dir, components.Helm), strings.Fields(args)...)
 }
 
@@ -233,8 +233,8 @@ func (w *addonWorld) plan(t failer) (*plan.Delta, *fleet.Fleet) {
 		}
 	}
 	f := fleet.New(inv, w.store, w.options)
-	check[func()](t)(f.Lock(context.Background(), p.Hosts(), "apply"))
-	observed := check[plan.Observed](t)(f.Observe(context.Background(), p))
+	must[func()](t)(f.Lock(context.Background(), p.Hosts(), "apply"))
+	observed := must[plan.Observed](t)(f.Observe(context.Background(), p))
 	if observed.ClusterErr != nil {
 		t.Fatalf("%v", observed.ClusterErr)
 	}
@@ -258,8 +258,8 @@ func outputs(t failer, d *plan.Delta) string {
 			t.Fatalf("%v", err)
 		}
 	}
-	file := check[saved.Plan](t)(saved.New("test", "inventory.hcl", saved.Options{}, nil, d, make([]byte, 16)))
-	return all.String() + string(check[[]byte](t)(file.Encode()))
+	file := must[saved.Plan](t)(saved.New("test", "inventory.hcl", saved.Options{}, nil, d, make([]byte, 16)))
+	return all.String() + string(must[[]byte](t)(file.Encode()))
 }
 
 func text(d *plan.Delta) string {

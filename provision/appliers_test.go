@@ -10,11 +10,13 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/internal/step"
 )
 
 // Every resource kind must be listed in the appliers table. It must be listed in the removers table
 // if, and only if, its descriptor has Removable set.
 func TestEveryKindHasAnApplier(t *testing.T) {
+	appliers, removers := tables()
 	known := map[resource.Kind]bool{}
 	for kind, d := range resource.Kinds() {
 		known[kind] = true
@@ -74,11 +76,18 @@ func (impostor) Diff(fact.Set) (c resource.Change, err error) { return }
 // A resource of the wrong type is an error, not a panic, so that the apply continues on other
 // hosts.
 func TestApplierRefusesAnotherType(t *testing.T) {
+	appliers, removers := tables()
 	for name, do := range map[string]applier{"apply": appliers[resource.KindFile], "remove": removers[resource.KindFile]} {
 		item := plan.Item{Step: &plan.Step{Host: "shaolin", Resource: impostor{}}, Change: &resource.Change{Action: resource.Create}}
-		_, err := do(t.Context(), &task{item: item})
+		_, err := do(t.Context(), &step.Task{Label: label(item), Step: item.Step, Change: item.Change})
 		if want := "create file:/x: unexpected resource type provision.impostor"; err == nil || err.Error() != want {
 			t.Errorf("%s: %v, want %s", name, err, want)
 		}
 	}
+}
+
+func tables() (appliers, removers map[resource.Kind]applier) {
+	var e Executor
+	e.connect(nil)
+	return e.parts.appliers, e.parts.removers
 }

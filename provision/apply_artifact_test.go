@@ -23,6 +23,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/transfer"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -403,7 +404,7 @@ func TestHostsDownload(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(bin, "wget"), []byte("#!/bin/sh\nexec /usr/bin/wget --ca-certificate="+caFile+" \"$@\"\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	download := exec.CommandContext(t.Context(), "/bin/sh", "-c", downloadScript(file, server.URL+"/dl.k8s.io/kubelet", resource.SHA256([]byte("KUBELET"))))
+	download := exec.CommandContext(t.Context(), "/bin/sh", "-c", transfer.DownloadScript(file, server.URL+"/dl.k8s.io/kubelet", resource.SHA256([]byte("KUBELET"))))
 	download.Env = []string{"PATH=" + bin}
 	if out, err := download.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

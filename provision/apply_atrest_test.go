@@ -17,7 +17,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-func (c *fakeChecks) hasRead(_ context.Context, host, digest string, _ time.Time) error {
+func (c *fakeChecks) HasRead(_ context.Context, host, digest string, _ time.Time) error {
 	c.note("read on " + host)
 	if c.reads == nil {
 		return nil
@@ -130,8 +130,10 @@ func TestEncryptionStageIsRolledBack(t *testing.T) {
 		cancel(context.DeadlineExceeded) // stop polling
 		return cluster.ErrNotRead
 	}}
-	task := &task{executor: e, machine: f.Machines["shaolin"], item: delta.Items[0], report: func(string) {}}
-	if _, err := applyEncryptionStage(ctx, task, stage); !errors.Is(err, cluster.ErrNotRead) || !strings.Contains(err.Error(), "the previous file was restored") {
+	e.connect(delta)
+	task := e.unconnectedTask(delta.Items[0])
+	task.Machine = f.Machines["shaolin"]
+	if _, err := e.parts.daemons.EncryptionStage(ctx, task.Task, stage); !errors.Is(err, cluster.ErrNotRead) || !strings.Contains(err.Error(), "the previous file was restored") {
 		t.Errorf("%v", err)
 	}
 	if after := h.read(t, path); after != before {

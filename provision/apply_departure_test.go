@@ -108,7 +108,7 @@ func TestHostRemovalAfterACrashedRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := beginSession(t.Context(), m, confirm.Session{Token: "dead", Run: "dead", Timeout: time.Minute}, confirm.Touched{}); err != nil {
+	if err := m.Script(t.Context(), "begin", confirm.Session{Token: "dead", Run: "dead", Timeout: time.Minute}.Begin(confirm.Touched{})); err != nil {
 		t.Fatal(err)
 	}
 	f.leave(t, "huashan")

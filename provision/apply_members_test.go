@@ -2,7 +2,6 @@ package provision
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"testing"
 
@@ -10,7 +9,6 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
-	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
@@ -48,19 +46,5 @@ func TestEtcdDataIsMovedAside(t *testing.T) {
 	f.reconnect(t, fleet.Options{})
 	if found := changes(f.survey(t)); len(found) > 0 {
 		t.Errorf("a second plan changes %v", found)
-	}
-}
-
-// If etcd's member list changed after the plan was made, the plan is reported as stale.
-func TestChangedMemberListIsStale(t *testing.T) {
-	err := stale(fmt.Errorf("add wudang: %w", cluster.ErrMoved))
-	if !errors.Is(err, fleet.ErrStale) || !errors.Is(err, cluster.ErrMoved) {
-		t.Errorf("%v", err)
-	}
-	if err := stale(errors.New("no")); errors.Is(err, fleet.ErrStale) {
-		t.Errorf("%v is stale", err)
-	}
-	if stale(nil) != nil {
-		t.Error("nothing is stale")
 	}
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
-	"github.com/kinstall/kinstall/provision/internal/hostapply"
+	"github.com/kinstall/kinstall/provision/internal/reset"
+	"github.com/kinstall/kinstall/provision/internal/step"
 )
 
 // The method contents returns the mode and content of a host's files and directories, by path. It
@@ -257,9 +258,8 @@ esac`)
 	if _, err := f.Connect(t.Context(), "huashan"); err != nil {
 		t.Fatal(err)
 	}
-	e := f.executor()
-	e.delta, e.originals = &plan.Delta{}, map[string][]fact.Original{"huashan": things}
-	if err := e.saveOriginals(t.Context(), f.Machines["huashan"]); err != nil {
+	originals := reset.NewOriginals(&step.Session{Delta: &plan.Delta{}}, map[string][]fact.Original{"huashan": things})
+	if err := originals.Save(t.Context(), f.Machines["huashan"]); err != nil {
 		t.Fatal(err)
 	}
 	list := fact.ParseOriginals([]byte(h.read(t, h.path(fact.OriginalsPath))))
@@ -277,7 +277,7 @@ esac`)
 	}
 
 	list = append(list, fact.Original{Kind: fact.OriginalUser, Name: "etcd", Value: fact.OriginalAbsent})
-	if err := f.Machines["huashan"].Script(t.Context(), "reset", hostapply.ResetScript(list, "uninstall")); err != nil {
+	if err := f.Machines["huashan"].Script(t.Context(), "reset", reset.Script(list, "uninstall")); err != nil {
 		t.Fatal(err)
 	}
 	want := `useradd etcd
@@ -320,15 +320,14 @@ esac`)
 	if _, err := f.Connect(t.Context(), "huashan"); err != nil {
 		t.Fatal(err)
 	}
-	e := f.executor()
-	e.delta = &plan.Delta{Observed: plan.Observed{Hosts: map[string]plan.Observation{}}}
-	e.delta.Observed.Hosts["huashan"] = plan.Observation{Facts: fact.NewSet(fact.Host{OS: "rocky", OSVersion: "9.6", OSLike: []string{"rhel"}})}
-	e.originals = map[string][]fact.Original{"huashan": {{Kind: fact.OriginalPackage, Name: "kmod"}, {Kind: fact.OriginalPackage, Name: "socat"}, {Kind: fact.OriginalPackage, Name: "gone"}}}
-	if err := e.saveOriginals(t.Context(), f.Machines["huashan"]); err != nil {
+	delta := &plan.Delta{Observed: plan.Observed{Hosts: map[string]plan.Observation{}}}
+	delta.Observed.Hosts["huashan"] = plan.Observation{Facts: fact.NewSet(fact.Host{OS: "rocky", OSVersion: "9.6", OSLike: []string{"rhel"}})}
+	originals := reset.NewOriginals(&step.Session{Delta: delta}, map[string][]fact.Original{"huashan": {{Kind: fact.OriginalPackage, Name: "kmod"}, {Kind: fact.OriginalPackage, Name: "socat"}, {Kind: fact.OriginalPackage, Name: "gone"}}})
+	if err := originals.Save(t.Context(), f.Machines["huashan"]); err != nil {
 		t.Fatal(err)
 	}
 	list := fact.ParseOriginals([]byte(h.read(t, h.path(fact.OriginalsPath))))
-	if err := f.Machines["huashan"].Script(t.Context(), "reset", hostapply.ResetScript(list, "uninstall_rpms")); err != nil {
+	if err := f.Machines["huashan"].Script(t.Context(), "reset", reset.Script(list, "uninstall_rpms")); err != nil {
 		t.Fatal(err)
 	}
 	want := "dnf -q -C mark remove socat\ndnf -q -y -C --setopt=clean_requirements_on_remove=False remove libwrap socat\n"

@@ -12,6 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/daemons"
+	"github.com/kinstall/kinstall/provision/internal/step"
 )
 
 // With certificate rotation, the kubelet reads its certificate and key through a symlink. kinstall
@@ -134,7 +136,8 @@ func TestRotatedCertificateIsStale(t *testing.T) {
 		t.Fatal(err)
 	}
 	link := h.path("/a-current.pem")
-	err := m.Write(t.Context(), fleet.Command("take over", fleet.ScriptHeader+combinePairScript(fleet.FileWrite{Path: firstPair(link), Then: symlinkScript(link, firstPair(link))}, taken, resource.SHA256([]byte("planned")))))
+	task := &step.Task{Machine: m, Change: &resource.Change{Action: resource.Create, Evidence: resource.SHA256([]byte("planned"))}}
+	_, err := new(daemons.Appliers).RotatedCertificate(t.Context(), task, resource.RotatedCertificate{Wanted: resource.Certificate{Path: link}, Takes: taken})
 	if _, there := os.Lstat(link); err == nil || there == nil {
 		t.Errorf("%v, %v", err, there)
 	}

@@ -81,7 +81,7 @@ func batchKindOf(n *graphNode) batchKind {
 	return unbatched
 }
 
-// The function repeatable reports whether a step's script may be run again alone if the batch's
+// repeatable reports whether a step's script may be run again alone if the batch's
 // shared script fails. Such a script is quick, is safe to run twice, and has no output that the
 // caller reads.
 func repeatable(n *graphNode) bool {

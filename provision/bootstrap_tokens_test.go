@@ -24,7 +24,7 @@ type countedTokens struct {
 	err           error
 }
 
-func (c *countedTokens) create(_ context.Context, lifetime time.Duration) (cluster.Token, error) {
+func (c *countedTokens) Create(_ context.Context, lifetime time.Duration) (cluster.Token, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.made++
@@ -32,7 +32,7 @@ func (c *countedTokens) create(_ context.Context, lifetime time.Duration) (clust
 	return cluster.Token{}, c.err
 }
 
-func (c *countedTokens) remove(context.Context, cluster.Token) error {
+func (c *countedTokens) Remove(context.Context, cluster.Token) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.removed++
@@ -134,7 +134,7 @@ func TestManyWorkersJoin(t *testing.T) {
 	if joined != workers-1 {
 		t.Errorf("%d of %d joined", joined, len(last))
 	}
-	if made.made != 1 || made.removed != 1 || made.lifetime != tokenLifetime {
+	if made.made != 1 || made.removed != 1 || made.lifetime != 15*time.Minute {
 		t.Errorf("%d tokens were made, %d deleted; for %s", made.made, made.removed, made.lifetime)
 	}
 	for _, name := range names {

@@ -52,9 +52,27 @@ func TestEndpointAtTheOldPort(t *testing.T) {
 		{"nobody listens", port(closed), 0, false},
 	} {
 		f.inventory.LoadBalancer = &inventory.LoadBalancer{Kind: inventory.BalancerNginx, Hosts: []string{"emei"}, Port: c.now}
-		err := clusterChecks{Executor: e}.try(t.Context(), resource.Check{Kind: resource.CheckEndpoint, Host: "emei", OldPort: c.old}, anyProcesses, nil)
+		err := realChecks(e).Try(t.Context(), resource.Check{Kind: resource.CheckEndpoint, Host: "emei", OldPort: c.old})
 		if (err == nil) != c.holds {
 			t.Errorf("%s: %v", c.name, err)
 		}
+	}
+}
+
+// Executor.Look returns the result of each health check without retrying, and needs no lock.
+func TestLook(t *testing.T) {
+	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer server.Close()
+	f := newUnlockedFleet(t, fleet.Options{}, "emei")
+	f.inventory.Cluster.Endpoint = inventory.Endpoint{Host: "example.com", Port: 8443}
+	f.inventory.LoadBalancer = &inventory.LoadBalancer{Kind: inventory.BalancerNginx, Hosts: []string{"emei"}, Port: server.Listener.Addr().(*net.TCPAddr).Port}
+	e := f.executor()
+	roots := x509.NewCertPool()
+	roots.AddCert(server.Certificate())
+	e.Fleet.Authorities = trustingAuthorities{e.Fleet.Authorities, roots}
+	answers, gone := resource.Check{Kind: resource.CheckEndpoint, Host: "emei"}, resource.Check{Kind: resource.CheckEndpoint, Host: "songshan"}
+	failed := e.Look(t.Context(), &plan.Delta{}, []resource.Check{answers, gone})
+	if len(failed) != 1 || failed[gone] == nil {
+		t.Errorf("got %v", failed)
 	}
 }

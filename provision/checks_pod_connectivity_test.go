@@ -7,12 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
-
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/check"
 )
 
 // fakePing simulates ping. It reads the host's file "reach", in which each line has an address and
@@ -27,7 +26,7 @@ esac
 
 // podNetwork returns a fleet in which each host has a pod bridge, and the health checks for that
 // fleet.
-func podNetwork(t *testing.T, names ...string) (*testFleet, clusterChecks) {
+func podNetwork(t *testing.T, names ...string) (*testFleet, check.Cluster) {
 	f := newFleet(t, fleet.Options{}, names...)
 	p := f.plan()
 	delta := f.everything(t)
@@ -41,7 +40,7 @@ func podNetwork(t *testing.T, names ...string) (*testFleet, clusterChecks) {
 	e := f.executor()
 	e.delta = delta
 	e.reachableLimit = 100 * time.Millisecond
-	return f, clusterChecks{Executor: e}
+	return f, realChecks(e)
 }
 
 func (h *testHost) reaches(t *testing.T, lines string) {
@@ -53,7 +52,7 @@ func TestReachable(t *testing.T) {
 	f, gates := podNetwork(t, "emei", "huashan", "wudang")
 	silent := func(string) {}
 	wait := func(kind resource.CheckKind, host string) error {
-		return gates.gate(t.Context(), resource.Gate{Check: resource.Check{Kind: kind, Host: host}}, silent)
+		return gates.Gate(t.Context(), resource.Gate{Check: resource.Check{Kind: kind, Host: host}}, silent)
 	}
 	// Before the change, emei and huashan have full connectivity. Between emei and wudang only
 	// small packets pass. huashan and wudang can't reach each other.
@@ -62,11 +61,6 @@ func TestReachable(t *testing.T) {
 	f.hosts["wudang"].reaches(t, "10.244.0.1 small\n")
 	if err := wait(resource.CheckReachable, ""); err != nil {
 		t.Fatal(err)
-	}
-	if diff := cmp.Diff(map[string]map[string]connectivity{
-		"emei": {"huashan": connectivityFull, "wudang": connectivitySmall}, "huashan": {"emei": connectivityFull}, "wudang": {"emei": connectivitySmall},
-	}, gates.paths.before); diff != "" {
-		t.Errorf("before (-want +got):\n%s", diff)
 	}
 	for _, host := range []string{"emei", "huashan", "wudang"} {
 		if err := wait(resource.CheckReachable, host); err != nil {
@@ -103,7 +97,7 @@ func TestReachable(t *testing.T) {
 // network installed do not count.
 func TestRoutesLearned(t *testing.T) {
 	f, gates := podNetwork(t, "emei", "huashan")
-	gates.delta.Plan.Inventory.Network = inventory.Network{Kind: inventory.NetworkBird}
+	gates.Delta.Plan.Inventory.Network = inventory.Network{Kind: inventory.NetworkBird}
 	routes := func(host, lines string) {
 		f.hosts[host].program(t, "ip", `case "$*" in *" route show "*) cat <<EOF
 `+lines+`EOF
@@ -111,7 +105,7 @@ func TestRoutesLearned(t *testing.T) {
 `)
 	}
 	wait := func() error {
-		return gates.gate(t.Context(), resource.Gate{Check: resource.Check{Kind: resource.CheckLearnt}}, func(string) {})
+		return gates.Gate(t.Context(), resource.Gate{Check: resource.Check{Kind: resource.CheckLearnt}}, func(string) {})
 	}
 	routes("emei", "10.244.1.0/24 via 10.88.0.12 dev eth0 proto bird metric 32\n")
 	routes("huashan", "10.244.0.0/24 via 10.88.0.11 dev eth0 metric 64\n")

@@ -13,28 +13,6 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-func TestVIPHolder(t *testing.T) {
-	vip := netip.MustParseAddr("10.88.0.40")
-	down := errors.New("down")
-	for _, c := range []struct {
-		name  string
-		peers []peer
-		want  string
-		err   bool
-	}{
-		{"one", []peer{{host: "wudang"}, {host: "emei", has: true}}, "emei", false},
-		{"none", []peer{{host: "wudang"}, {host: "emei"}}, "", true},
-		{"two", []peer{{host: "wudang", has: true}, {host: "emei", has: true}}, "", true},
-		{"one, and who knows of the other", []peer{{host: "wudang", err: down}, {host: "emei", has: true}}, "emei", true},
-		{"no host can be queried", []peer{{host: "wudang", err: down}}, "", true},
-	} {
-		got, err := vipHolder(c.peers, vip)
-		if got != c.want || (err != nil) != c.err {
-			t.Errorf("%s: %q, %v", c.name, got, err)
-		}
-	}
-}
-
 // The host that holds the VIP may be changed only if keepalived runs on another host. Other hosts
 // may always be changed.
 func TestVIPWithoutAHost(t *testing.T) {
@@ -75,7 +53,7 @@ func TestVIPWithoutAHost(t *testing.T) {
 		if c.unreachable {
 			e.delta.Unreachable["emei"] = errors.New("down")
 		}
-		err := clusterChecks{Executor: e}.try(t.Context(), without, anyProcesses, nil)
+		err := realChecks(e).Try(t.Context(), without)
 		if (err != nil) != c.fails {
 			t.Errorf("%s: %v", c.name, err)
 		}
@@ -84,7 +62,7 @@ func TestVIPWithoutAHost(t *testing.T) {
 	set("wudang", "address", true)
 	set("emei", "address", true)
 	e.delta.Unreachable = nil
-	err := clusterChecks{Executor: e}.try(t.Context(), resource.Check{Kind: resource.CheckVirtualAddress}, anyProcesses, nil)
+	err := realChecks(e).Try(t.Context(), resource.Check{Kind: resource.CheckVirtualAddress})
 	if err == nil || !strings.Contains(err.Error(), "wudang and emei hold the VIP 10.88.0.40") {
 		t.Errorf("%v", err)
 	}

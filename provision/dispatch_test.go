@@ -22,7 +22,7 @@ func TestSlots(t *testing.T) {
 		gate := resource.Gate{Check: resource.Check{Kind: resource.CheckEndpoint}}
 		f.step(plan.Cluster, gate)
 		e := f.executor()
-		e.delta = f.everything(t)
+		e.connect(f.everything(t))
 		r := newRun(t.Context(), e)
 		taken := map[string]int{}
 		for _, n := range r.nodes {

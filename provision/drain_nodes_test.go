@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/check"
 )
 
 // fakeNodes is a fake for cordoning and draining nodes. It records the calls.
@@ -21,17 +23,17 @@ type fakeNodes struct {
 	drains func(ctx context.Context, node string) error // result of a drain
 }
 
-func (n *fakeNodes) cordon(_ context.Context, node, why string) (bool, error) {
+func (n *fakeNodes) Cordon(_ context.Context, node, why string) (bool, error) {
 	n.checks.note("cordon " + node + " for a " + why)
 	return !n.theirs, nil
 }
 
-func (n *fakeNodes) uncordon(_ context.Context, node, why string) error {
+func (n *fakeNodes) Uncordon(_ context.Context, node, why string) error {
 	n.checks.note("uncordon " + node + " from a " + why)
 	return nil
 }
 
-func (n *fakeNodes) drain(ctx context.Context, node string, _ func(string)) error {
+func (n *fakeNodes) Drain(ctx context.Context, node string, _ time.Duration, _ func(string)) error {
 	n.checks.note("drain " + node)
 	if n.drains == nil {
 		return nil
@@ -39,7 +41,7 @@ func (n *fakeNodes) drain(ctx context.Context, node string, _ func(string)) erro
 	return n.drains(ctx, node)
 }
 
-func (n *fakeNodes) remove(_ context.Context, node string) error {
+func (n *fakeNodes) Remove(_ context.Context, node string) error {
 	n.checks.note("remove " + node)
 	return nil
 }
@@ -94,7 +96,7 @@ func TestRollingUpdateDrainsTheNode(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			f, s, delta := fleetToDrain(t, "huashan")
 			looks := 0
-			checks := &fakeChecks{works: func(plan.Rollout, processes) error {
+			checks := &fakeChecks{works: func(plan.Rollout, check.Processes) error {
 				looks++
 				if looks > len(c.works) {
 					return nil
@@ -157,7 +159,7 @@ func TestDrainIsAborted(t *testing.T) {
 	e.nodes = &fakeNodes{checks: checks, drains: func(ctx context.Context, _ string) error {
 		interrupt()
 		<-ctx.Done()
-		if !errors.Is(context.Cause(ctx), errStopped) {
+		if context.Cause(ctx).Error() != "interrupted" {
 			t.Errorf("the drain ends because of %v", context.Cause(ctx))
 		}
 		return context.Cause(ctx)
@@ -186,7 +188,7 @@ func TestSkippedNodeIsUncordoned(t *testing.T) {
 	f.inventory.Rollout.Workers = inventory.Batch{Hosts: 2}
 	failed := make(chan struct{})
 	checks := &fakeChecks{}
-	checks.works = func(r plan.Rollout, _ processes) error {
+	checks.works = func(r plan.Rollout, _ check.Processes) error {
 		if r.Evacuate != "hengshan" {
 			return nil
 		}

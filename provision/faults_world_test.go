@@ -24,6 +24,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/check"
 	"github.com/kinstall/kinstall/provision/pki"
 )
 
@@ -40,22 +41,22 @@ type memberChecks struct {
 	hosts map[string]*testHost
 }
 
-func (c *memberChecks) waitAfterChange(_ context.Context, r plan.Rollout, _ processes, _ func(string)) (processes, error) {
-	for _, check := range r.After {
-		h, member := c.hosts[check.Host], memberUnit
+func (c *memberChecks) WaitAfterChange(_ context.Context, r plan.Rollout, _ check.Processes, _ func(string)) (check.Processes, error) {
+	for _, after := range r.After {
+		h, member := c.hosts[after.Host], memberUnit
 		runs, err := os.ReadFile(h.path("/run/units/" + memberUnit))
-		if check.Process.Pod != "" {
+		if after.Process.Pod != "" {
 			member = faultPod
 			runs, err = os.ReadFile(h.path(podManifest))
 		}
 		if err != nil || !strings.HasPrefix(string(runs), "works") || strings.Contains(string(runs), "does not work") {
-			return processes{}, fmt.Errorf("%s on %s runs with %q", member, check.Host, runs)
+			return check.Processes{}, fmt.Errorf("%s on %s runs with %q", member, after.Host, runs)
 		}
 		if err := h.noteSeen(member); err != nil {
-			return processes{}, err
+			return check.Processes{}, err
 		}
 	}
-	return processes{}, nil
+	return check.Processes{}, nil
 }
 
 // The type attempt is the input for an apply in a child process.

@@ -33,11 +33,11 @@ type graphNode struct {
 	batch     *batch.Step // set when the node's batch starts
 }
 
-// The method item returns the node's main step with its change. For a rolling update, that is the
+// item returns the node's main step with its change. For a rolling update, that is the
 // step of the service itself, which comes after the steps that write the service's files.
 func (n *graphNode) item() plan.Item { return n.items[len(n.items)-1] }
 
-// The method "name" returns the name by which the state machine in package rollout identifies the
+// name returns the name by which the state machine in package rollout identifies the
 // node.
 func (n *graphNode) name() string { return string(n.item().Step.ID()) }
 
@@ -48,7 +48,7 @@ func (n *graphNode) gate() bool {
 
 func (n *graphNode) host() string { return n.item().Step.Host }
 
-// The method "needs" reports whether n must be skipped if the given predecessor fails. Two kinds of
+// needs reports whether n must be skipped if the given predecessor fails. Two kinds of
 // dependency only set an order, and needs returns false for them. A Helm release still runs if
 // another add-on's CRD fails. Kubernetes objects and Helm releases still run if an image import
 // fails, because a failed import on one host must not block changes to the whole cluster.

@@ -23,6 +23,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/check"
 	"github.com/kinstall/kinstall/provision/pki"
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
@@ -391,6 +392,12 @@ func (f *testFleet) everything(t *testing.T) *plan.Delta {
 		}
 	}
 	return delta
+}
+
+// realChecks returns the health checks that the executor would use for its delta.
+func realChecks(e *Executor) check.Cluster {
+	e.connect(e.delta)
+	return e.parts.checks.(check.Cluster)
 }
 
 func (f *testFleet) executor() *Executor {

@@ -10,6 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/check"
 )
 
 // The type faulty is a fleet.Authorities whose Issue method panics.
@@ -76,9 +77,9 @@ func wantFault(t *testing.T, err error) {
 }
 
 func withDelta(e *Executor, d *plan.Delta) *Executor {
-	e.delta = d
+	e.connect(d)
 	return e
 }
 
 // faultyChecks panics in every method.
-type faultyChecks struct{ checker }
+type faultyChecks struct{ check.Checker }

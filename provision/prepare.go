@@ -18,6 +18,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/internal/transfer"
 )
 
 // parallelFetches is the number of release files (binaries and image archives) that the workstation
@@ -54,8 +55,8 @@ func (e *Executor) checkLocal(ctx context.Context) error {
 	if err := e.checkSigners(); err != nil {
 		return err
 	}
-	if err := e.findRepositories(ctx); err != nil {
-		return err
+	if err := e.parts.software.FindRepositories(ctx); err != nil {
+		return &LocalError{Err: err}
 	}
 	sizes, err := e.fetchReleases(ctx)
 	if err != nil {
@@ -128,37 +129,33 @@ func checkWritableDir(dir string) error {
 	return nil
 }
 
-// neededRelease identifies a release file that a step transfers to its host: a binary, an image
-// archive or a bundled package repository.
-type neededRelease struct{ location, sha256 string }
-
 // releaseNeededBy returns the release file that an item transfers to its host, or false if there is
 // none. The plan may not know yet whether a host needs an image (resource.Deferred).
 // releaseNeededBy then assumes that the host needs the image unless its state file lists it.
-func (e *Executor) releaseNeededBy(item plan.Item) (neededRelease, bool) {
+func (e *Executor) releaseNeededBy(item plan.Item) (transfer.File, bool) {
 	if !item.Change.Changes() {
-		return neededRelease{}, false
+		return transfer.File{}, false
 	}
-	if _, had := e.facts(item.Step.Host).Host.State.Record(string(item.Step.Resource.ID())); had && item.Change.Action == resource.Deferred {
-		return neededRelease{}, false
+	if _, had := e.session.Facts(item.Step.Host).Host.State.Record(string(item.Step.Resource.ID())); had && item.Change.Action == resource.Deferred {
+		return transfer.File{}, false
 	}
 	switch r := item.Step.Resource.(type) {
 	case resource.Package:
-		n, bundled := e.repositories[item.Step.Host]
+		n, bundled := e.parts.software.Repositories[item.Step.Host]
 		return n, bundled
 	case resource.Artifact:
-		return neededRelease{r.Location, r.SHA256}, true
+		return transfer.File{Location: r.Location, SHA256: r.SHA256}, true
 	case resource.Image:
-		return neededRelease{r.Location, r.SHA256}, true
+		return transfer.File{Location: r.Location, SHA256: r.SHA256}, true
 	}
-	return neededRelease{}, false
+	return transfer.File{}, false
 }
 
 // fetchReleases downloads every release file that a host needs to the local cache, and returns the
 // size of each file. The error lists all failed downloads.
-func (e *Executor) fetchReleases(ctx context.Context) (map[neededRelease]int64, error) {
+func (e *Executor) fetchReleases(ctx context.Context) (map[transfer.File]int64, error) {
 	var wanted []plan.Item // for each release file, the first item that needs it
-	seen := map[neededRelease]bool{}
+	seen := map[transfer.File]bool{}
 	for _, item := range e.delta.Items {
 		if n, ok := e.releaseNeededBy(item); ok && !seen[n] {
 			seen[n] = true
@@ -166,7 +163,7 @@ func (e *Executor) fetchReleases(ctx context.Context) (map[neededRelease]int64, 
 		}
 	}
 	var mu sync.Mutex
-	sizes, failures := map[neededRelease]int64{}, make([]error, len(wanted))
+	sizes, failures := map[transfer.File]int64{}, make([]error, len(wanted))
 	var group panics.Group
 	group.SetLimit(parallelFetches)
 	for i, item := range wanted {
@@ -194,19 +191,19 @@ func (e *Executor) fetchReleases(ctx context.Context) (map[neededRelease]int64, 
 
 // fetch downloads one release file to the local cache and returns its size. It shows the download
 // to the user as a step on the workstation. If the file is already in the cache, it shows nothing.
-func (e *Executor) fetch(ctx context.Context, item plan.Item, n neededRelease) (int64, error) {
-	step := *item.Step // copy, to leave the delta unchanged
-	step.Host = plan.Operator
-	item.Step = &step
+func (e *Executor) fetch(ctx context.Context, item plan.Item, n transfer.File) (int64, error) {
+	local := *item.Step // copy, to leave the delta unchanged
+	local.Host = plan.Operator
+	item.Step = &local
 	begin, told := time.Now(), false
-	t := &task{executor: e, item: item, report: func(text string) {
+	report := func(text string) {
 		if !told {
 			told = true
 			e.emit(Event{Kind: Started, Item: item})
 		}
 		e.emit(Event{Kind: Progress, Item: item, Text: text})
-	}}
-	file, err := e.Releases.Fetch(ctx, n.location, n.sha256, t.transferProgress("fetching"))
+	}
+	file, err := e.Releases.Fetch(ctx, n.Location, n.SHA256, transfer.ReportProgress(report, "fetching"))
 	if told {
 		kind := Finished
 		if err != nil {
@@ -237,12 +234,12 @@ const (
 // checkDiskSpace checks that each host has enough disk space for its release files, both at their
 // destination and in the upload directory. The upload directory needs space for only a few files at
 // a time, because each upload is deleted right after use.
-func (e *Executor) checkDiskSpace(sizes map[neededRelease]int64) error {
-	sent := map[string]map[neededRelease]int64{}
+func (e *Executor) checkDiskSpace(sizes map[transfer.File]int64) error {
+	sent := map[string]map[transfer.File]int64{}
 	for _, item := range e.delta.Items {
 		if n, ok := e.releaseNeededBy(item); ok {
 			if sent[item.Step.Host] == nil {
-				sent[item.Step.Host] = map[neededRelease]int64{}
+				sent[item.Step.Host] = map[transfer.File]int64{}
 			}
 			sent[item.Step.Host][n] = sizes[n]
 		}
@@ -253,7 +250,7 @@ func (e *Executor) checkDiskSpace(sizes map[neededRelease]int64) error {
 			mirrored[host] += size
 		}
 		if sent[host] == nil {
-			sent[host] = map[neededRelease]int64{}
+			sent[host] = map[transfer.File]int64{}
 		}
 	}
 	var failures []error
@@ -274,9 +271,9 @@ func (e *Executor) checkDiskSpace(sizes map[neededRelease]int64) error {
 			{"/var/lib", "binaries and images", roomFactor * all},
 			{"/var/tmp", "uploads", uploadFactor*atOnce + mirrored[host]},
 		} {
-			free, known := e.facts(host).Host.DiskFree[place.path]
+			free, known := e.session.Facts(host).Host.DiskFree[place.path]
 			if !known {
-				free, known = e.facts(host).Host.DiskFree["/"]
+				free, known = e.session.Facts(host).Host.DiskFree["/"]
 			}
 			if known && free < place.needed {
 				failures = append(failures, fmt.Errorf("%s: %s has %d MiB free, and %d MiB are needed for %s", host, place.path, free>>20, place.needed>>20, place.what))

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/kinstall/kinstall/plan"
-	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
@@ -29,7 +28,7 @@ func (e *Executor) adopt(item plan.Item) {
 	}
 	if orphan && item.Step.Host == plan.Cluster {
 		for _, host := range e.Fleet.Inventory.Hosts { // check all hosts: a former control-plane node may still have the record
-			if m := e.observedMachine(host.Name); m != nil {
+			if m := e.session.ObservedMachine(host.Name); m != nil {
 				m.State.Remove(id)
 			}
 		}
@@ -61,10 +60,10 @@ func (e *Executor) recordHostList(ctx context.Context) {
 			e.adopt(item)
 		}
 	}
-	e.claimAddons()
+	e.parts.objects.Claim()
 	var lived []string
 	for _, host := range plan.ControlPlane(e.Fleet.Inventory) {
-		if len(e.facts(host.Name).Host.State.Resources) > 0 {
+		if len(e.session.Facts(host.Name).Host.State.Resources) > 0 {
 			lived = append(lived, host.Name)
 		}
 	}
@@ -78,7 +77,7 @@ func (e *Executor) stateHosts(host string) []*fleet.Machine {
 	if host == plan.Cluster {
 		var all []*fleet.Machine
 		for _, host := range plan.ControlPlane(e.Fleet.Inventory) {
-			if m := e.observedMachine(host.Name); m != nil {
+			if m := e.session.ObservedMachine(host.Name); m != nil {
 				all = append(all, m)
 			}
 		}
@@ -86,15 +85,6 @@ func (e *Executor) stateHosts(host string) []*fleet.Machine {
 	}
 	if m, ok := e.Fleet.Machines[host]; ok {
 		return []*fleet.Machine{m}
-	}
-	return nil
-}
-
-// observedMachine returns a host's machine if the plan could read the host's state, and nil
-// otherwise.
-func (e *Executor) observedMachine(host string) *fleet.Machine {
-	if o, ok := e.delta.Observed.Hosts[host]; ok && o.Err == nil {
-		return e.Fleet.Machines[host]
 	}
 	return nil
 }
@@ -112,8 +102,8 @@ func (e *Executor) flush(ctx context.Context, hosts []string) error {
 		group.Go(func() error {
 			if m.State.Changed() {
 				// The state can change even if no step ran on the host (see adopt). In that case,
-				// nothing has called saveOriginals for the host yet.
-				errs[i] = e.saveOriginals(ctx, m)
+				// nothing has called beforeChange for the host yet.
+				errs[i] = e.parts.beforeChange(ctx, m)
 			}
 			if errs[i] == nil {
 				errs[i] = m.Flush(ctx)
@@ -123,33 +113,4 @@ func (e *Executor) flush(ctx context.Context, hosts []string) error {
 	}
 	_ = group.Wait()
 	return errors.Join(errs...)
-}
-
-// setPendingRecord keeps the state record of an applied step in memory. A rolling update writes its
-// records to the host's state file only after the health check, but later steps already need them
-// (see latestRecord).
-func (e *Executor) setPendingRecord(id plan.StepID, record fact.Record) {
-	e.pendingMu.Lock()
-	defer e.pendingMu.Unlock()
-	e.pending[id] = record
-}
-
-func (e *Executor) forgetPending(n *graphNode) {
-	e.pendingMu.Lock()
-	defer e.pendingMu.Unlock()
-	for _, item := range n.items {
-		delete(e.pending, item.Step.ID())
-	}
-}
-
-// latestRecord returns the newest state record of a resource on a host. That is the record from a
-// rolling update in progress if there is one, and otherwise the record in the host's state.
-func (e *Executor) latestRecord(host string, id resource.ID) fact.Record {
-	e.pendingMu.Lock()
-	record, ok := e.pending[plan.NewStepID(host, id)]
-	e.pendingMu.Unlock()
-	if m := e.Fleet.Machines[host]; !ok && m != nil {
-		record, _ = m.State.Record(id)
-	}
-	return record
 }

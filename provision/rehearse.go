@@ -18,6 +18,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/runtimes"
+	"github.com/kinstall/kinstall/provision/internal/software"
 	"github.com/kinstall/kinstall/provision/shell"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
@@ -30,7 +32,7 @@ type Rehearsal struct{ delta *plan.Delta }
 // Rehearse returns a Rehearsal, which shows the scripts that applying d would run.
 func Rehearse(d *plan.Delta) Rehearsal { return Rehearsal{d} }
 
-// The constant uploaded is the placeholder for the path of an upload on the host.
+// uploaded is the placeholder for the path of an upload on the host.
 const uploaded = "UPLOAD"
 
 // Scripts returns the scripts that an item runs on its host.
@@ -48,9 +50,10 @@ func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
 		return result
 	}
 	deferred := item.Change.Action == resource.Deferred
+	runtime := runtimes.Of(r.delta.Plan.Inventory.Runtime.Kind)
 	switch r := item.Step.Resource.(type) {
 	case resource.Image:
-		result.Scripts = append(result.Scripts, render.Script{Text: importScript(r, uploaded, []string{r.Reference})})
+		result.Scripts = append(result.Scripts, render.Script{Text: software.ImportScript(runtime, r, uploaded, []string{r.Reference})})
 		result.Open = "if the image has another name in the archive, it is also tagged with this name"
 		if !deferred && !item.Change.RepairsLayers() {
 			result.Open = "runs only if the host does not have the archive's image yet; " + result.Open
@@ -69,9 +72,10 @@ func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
 	host.Name = item.Step.Host // a removed host is not in the inventory
 	cas := &rehearsedAuthorities{}
 	rehearsed, seen := fleet.NewRehearsed(r.delta.Plan.Inventory, cas, host)
-	e := &Executor{Fleet: rehearsed, Releases: noReleases{}, delta: r.delta, bootstrapTokens: &bootstrapTokens{}, pending: map[plan.StepID]fact.Record{}}
-	e.checks, e.nodes, e.tokens = clusterChecks{Executor: e}, clusterNodes{e}, cas
-	t := &task{executor: e, machine: rehearsed.Machines[host.Name], item: item, report: func(string) {}, staged: uploaded}
+	e := &Executor{Fleet: rehearsed, Releases: noReleases{}, tokens: rehearsedTokens{cas}}
+	e.connect(r.delta)
+	t := e.unconnectedTask(item)
+	t.Machine, t.Staged = rehearsed.Machines[host.Name], uploaded
 	unknown := t.placeholders()
 	_, err := t.perform(ctx)
 
@@ -92,7 +96,7 @@ func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
 	return result
 }
 
-// The variable digests matches SHA-256 digests, so that they can be masked in scripts that write
+// digests matches SHA-256 digests, so that they can be masked in scripts that write
 // secret or generated content. A short secret could be guessed from its digest, and the digest of
 // generated content is not known before apply.
 var digests = regexp.MustCompile(`\b[0-9a-f]{64}\b`)
@@ -122,15 +126,15 @@ func shownScript(item plan.Item, command ssh.Command, private bool) render.Scrip
 	return s
 }
 
-// The method placeholders sets a placeholder digest for each input file of the task's service whose
+// placeholders sets a placeholder digest for each input file of the task's service whose
 // content is generated only during apply, such as a certificate. The service's script can't be
 // built without these digests. placeholders reports whether it set any placeholder.
 func (t *task) placeholders() bool {
 	unknown := false
-	for _, input := range resource.InputsOf(t.item.Step.Resource) {
+	for _, input := range resource.InputsOf(t.Step.Resource) {
 		id := input.ID()
-		if _, known := input.InputDigest(t.facts()); !known {
-			t.executor.setPendingRecord(plan.NewStepID(t.item.Step.Host, id), fact.Record{Files: map[string]string{id.Name(): "SHA-256"}})
+		if _, known := input.InputDigest(t.Facts); !known {
+			t.executor.session.SetPendingRecord(plan.NewStepID(t.Step.Host, id), fact.Record{Files: map[string]string{id.Name(): "SHA-256"}})
 			unknown = true
 		}
 	}
@@ -187,13 +191,15 @@ func (s *rehearsedAuthorities) Copy(_ resource.PKICopy, recipient *keyset.Header
 	return s.placeholder(), newKey, nil
 }
 
-// create implements tokens.
-func (s *rehearsedAuthorities) create(context.Context, time.Duration) (cluster.Token, error) {
-	s.asked = true
+// rehearsedTokens is a placeholder for bootstrap tokens.
+type rehearsedTokens struct{ cas *rehearsedAuthorities }
+
+func (s rehearsedTokens) Create(context.Context, time.Duration) (cluster.Token, error) {
+	s.cas.asked = true
 	return cluster.Token{}, nil
 }
 
-func (*rehearsedAuthorities) remove(context.Context, cluster.Token) error { return nil }
+func (rehearsedTokens) Remove(context.Context, cluster.Token) error { return nil }
 
 func (*rehearsedAuthorities) ClientTLS(string, string, []string, time.Duration) (*tls.Config, error) {
 	return nil, fleet.ErrAnswer

@@ -1,7 +1,6 @@
 package provision
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
@@ -88,9 +87,6 @@ func (e *FailedError) Error() string {
 }
 
 func (e *FailedError) Unwrap() error { return e.First }
-
-// ErrInterrupted is returned if the context was canceled before all steps had started.
-var ErrInterrupted = errors.New("interrupted; the running steps finished, and the remaining steps were not started")
 
 // hostProgress counts a host's steps that make a change.
 type hostProgress struct{ done, total int }

@@ -304,12 +304,12 @@ func (f *testFleet) crashUnconfirmed(t *testing.T, timeout time.Duration) {
 	h := f.hosts["shaolin"]
 	h.revertible(t)
 	f.step("shaolin", forwards)
-	delta := f.everything(t)
+	f.everything(t)
 	m, err := f.Connect(t.Context(), "shaolin")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := beginSession(t.Context(), m, confirm.Session{Token: "dead", Run: "dead", Timeout: timeout}, *newReverts(delta, 0).touched["shaolin"]); err != nil {
+	if err := m.Script(t.Context(), "begin", confirm.Session{Token: "dead", Run: "dead", Timeout: timeout}.Begin(confirm.Touched{Sysctls: []string{"net/ipv4/ip_forward"}})); err != nil {
 		t.Fatal(err)
 	}
 	h.file(t, ipForward, "2\n")

@@ -107,7 +107,9 @@ func (r *run) endTurn(n *graphNode, c rollout.Command) {
 		r.report.Results = append(r.report.Results, result)
 		r.executor.emit(Event{Kind: result.Kind, Item: item, Err: result.Err, Elapsed: elapsed})
 	}
-	r.executor.forgetPending(n)
+	for _, item := range n.items {
+		r.executor.session.ForgetPendingRecord(item.Step.ID())
+	}
 	r.settle(n, kind == Finished)
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 )
 
-// The type "run" holds the state of one Apply while it executes the dependency graph. The fields
+// run holds the state of one Apply while it executes the dependency graph. The fields
 // need no mutex, because only the goroutine that calls [run.execute] uses them. Each step runs in
 // its own goroutine and sends its outcome to the done channel.
 type run struct {
@@ -47,7 +47,7 @@ type run struct {
 	firstErr error
 }
 
-// The type outcome is the result of a step, or of one stage of a rolling update.
+// outcome is the result of a step, or of one stage of a rolling update.
 type outcome struct {
 	node    *graphNode
 	event   *rollout.Event   // result of a rolling update stage; if set, the fields below are unused
@@ -166,7 +166,7 @@ func (r *run) overallError() error {
 	return nil
 }
 
-// The method ready handles a graph node whose predecessors are all done. A node without changes is
+// ready handles a graph node whose predecessors are all done. A node without changes is
 // finished at once. Any other node is skipped, queued, or passed to the state machine for rolling
 // updates.
 func (r *run) ready(n *graphNode) {
@@ -266,7 +266,7 @@ func (r *run) runStep(n *graphNode) error {
 	r.executor.emit(Event{Kind: Started, Item: item})
 	task, err := r.executor.newTask(r.work, item)
 	if err == nil {
-		task.batch = n.batch
+		task.Batch = n.batch
 		err = task.applyAndRecord(r.work)
 	}
 	if err == nil && task.started {

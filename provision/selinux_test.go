@@ -104,7 +104,7 @@ esac`)
 	expired, cancel := context.WithDeadline(t.Context(), time.Time{})
 	defer cancel()
 	for unit, suffix := range map[string]string{"haproxy.service": "; on emei, " + want, "nginx.service": ""} {
-		err := clusterChecks{Executor: f.executor()}.explainTimeout(expired, errors.New("timed out"), []resource.Process{{Host: "emei", Unit: unit}})
+		err := realChecks(f.executor()).Gate(expired, resource.Gate{Watches: []resource.Process{{Host: "emei", Unit: unit}}}, func(string) {})
 		if err.Error() != "timed out"+suffix {
 			t.Errorf("waiting for %s: %v", unit, err)
 		}

@@ -40,7 +40,7 @@ func (r *run) allStaged(complete bool) {
 	}
 }
 
-// The method staged is called when the transfer of the binaries for one rolling update has ended.
+// staged is called when the transfer of the binaries for one rolling update has ended.
 // If stageFirst queued the transfer, the update keeps waiting until all such transfers have ended.
 // Otherwise the update becomes ready, or is blocked if the transfer failed.
 func (r *run) staged(n *graphNode, o outcome) {
@@ -74,7 +74,7 @@ func (r *run) stage(n *graphNode) error {
 			return failedStep(item, err)
 		}
 		r.executor.emit(Event{Kind: Started, Item: item})
-		staged, err := task.stageArtifact(r.work, artifact)
+		staged, err := r.executor.parts.software.StageArtifact(r.work, task.Task, artifact)
 		if err != nil {
 			return failedStep(item, err)
 		}
@@ -83,7 +83,7 @@ func (r *run) stage(n *graphNode) error {
 	return nil
 }
 
-// The function "stages" reports whether a rolling update installs binaries, which must be
+// stages reports whether a rolling update installs binaries, which must be
 // transferred to the host before the update starts.
 func stages(n *graphNode) bool {
 	for _, item := range n.items {

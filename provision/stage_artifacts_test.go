@@ -14,6 +14,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/check"
 )
 
 // failingReleases is a Releases that makes the transfer of one chosen file fail. The first fetch of
@@ -130,7 +131,7 @@ func TestRollingUpdateDrainsARepairedBalancer(t *testing.T) {
 	turnOf(delta, 1).Kept = []plan.KeptFile{{Step: delta.Items[1].Step.ID(), Path: manifest, Found: found}}
 	var during []string
 	e := f.executor()
-	e.checks = &fakeChecks{works: func(plan.Rollout, processes) error {
+	e.checks = &fakeChecks{works: func(plan.Rollout, check.Processes) error {
 		during = append(during, balancer.read(t, with.Path))
 		return nil
 	}}

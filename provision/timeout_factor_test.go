@@ -1,8 +1,6 @@
 package provision
 
 import (
-	"context"
-	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +8,8 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/objects"
+	"github.com/kinstall/kinstall/provision/internal/step"
 )
 
 func slowFleet(factor int, options fleet.Options) *fleet.Fleet {
@@ -19,7 +19,7 @@ func slowFleet(factor int, options fleet.Options) *fleet.Fleet {
 func TestTimeoutFactorMultipliesDefaultsButNotFlags(t *testing.T) {
 	limits := func(f *fleet.Fleet) [4]time.Duration {
 		o := f.Options
-		return [4]time.Duration{o.ConfirmTimeout, o.Deadlines.Observe, o.Deadlines.OfStep(resource.KindFile), (&Executor{Fleet: f}).addonTimeout("shop")}
+		return [4]time.Duration{o.ConfirmTimeout, o.Deadlines.Observe, o.Deadlines.OfStep(resource.KindFile), objects.New(&step.Session{Fleet: f}, nil).Timeout("shop")}
 	}
 	normal, slow := limits(slowFleet(1, fleet.Options{})), limits(slowFleet(3, fleet.Options{}))
 	for i := range normal {
@@ -30,26 +30,6 @@ func TestTimeoutFactorMultipliesDefaultsButNotFlags(t *testing.T) {
 	flags := fleet.Options{ConfirmTimeout: time.Second, Deadlines: fleet.Deadlines{Observe: time.Second, Step: time.Second}}
 	if got := limits(slowFleet(3, flags)); got != [4]time.Duration{time.Second, time.Second, time.Second, time.Second} {
 		t.Errorf("with flags: %v", got)
-	}
-}
-
-func TestTimeoutFactorExtendsEachAttempt(t *testing.T) {
-	checks := clusterChecks{Executor: &Executor{Fleet: slowFleet(3, fleet.Options{})}}
-	_ = checks.until(t.Context(), func(string) {}, func(ctx context.Context) error {
-		if deadline, _ := ctx.Deadline(); time.Until(deadline) <= 2*tryTimeout {
-			t.Errorf("the attempt has %s", time.Until(deadline))
-		}
-		return nil
-	})
-}
-
-func TestExpiredWaitNamesTimeoutFactor(t *testing.T) {
-	f := slowFleet(3, fleet.Options{})
-	ctx, cancel := f.WithTimeout(t.Context(), time.Millisecond)
-	defer cancel()
-	err := clusterChecks{Executor: &Executor{Fleet: f}}.until(ctx, func(string) {}, func(context.Context) error { return errors.New("not ready") })
-	if want := "timed out after 3ms (cluster.timeout_factor): not ready"; err == nil || err.Error() != want {
-		t.Errorf("got %v, want %s", err, want)
 	}
 }
 

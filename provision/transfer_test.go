@@ -14,6 +14,8 @@ import (
 
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/step"
+	"github.com/kinstall/kinstall/provision/internal/transfer"
 )
 
 // stagingDirs lists the staging directories of all connections to a host.
@@ -38,18 +40,21 @@ func TestUploadResumesAfterAReconnect(t *testing.T) {
 	rand.Read(content)
 	f.step("shaolin", resource.EtcdSnapshot{})
 	e := f.executor()
-	e.delta = f.everything(t)
+	e.connect(f.everything(t))
+	if err := e.parts.begin(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	task, err := e.newTask(t.Context(), e.delta.Items[0])
 	if err != nil {
 		t.Fatal(err)
 	}
 	opened, first := 0, ""
-	task.report = func(text string) {
+	task.Report = func(text string) {
 		if opened == 2 && first == "" {
 			first = text
 		}
 	}
-	e.Snapshots = func() (io.ReadCloser, error) {
+	open := func() (io.ReadCloser, error) {
 		if opened++; opened > 1 {
 			return io.NopCloser(bytes.NewReader(content)), nil
 		}
@@ -57,7 +62,7 @@ func TestUploadResumesAfterAReconnect(t *testing.T) {
 		// the file has already reached the host.
 		return io.NopCloser(io.MultiReader(bytes.NewReader(content[:13<<20]), readerFunc(h.DropConnections), bytes.NewReader(content[13<<20:]))), nil
 	}
-	remote, err := task.sendSnapshot(t.Context(), resource.Snapshot{Size: int64(len(content)), SHA256: resource.SHA256(content)})
+	remote, err := e.parts.files.Upload(t.Context(), task.Task, open, int64(len(content)), resource.SHA256(content))
 	if err != nil || h.read(t, remote) != string(content) {
 		t.Fatalf("the upload differs: %v", err)
 	}
@@ -81,7 +86,7 @@ func TestPartialUploadsBetweenApplies(t *testing.T) {
 			kubelet := resource.Artifact{Name: "kubelet", Location: "example.org/kubelet", Members: []resource.Member{{To: h.path("/usr/bin/kubelet")}}}
 			kubelet.SHA256 = releases.release(t, kubelet.Location, content)
 			f.step("shaolin", kubelet)
-			name := (&task{item: f.everything(t).Items[0]}).uploadName(kubelet.SHA256, kubelet.Location)
+			name := transfer.UploadName(&step.Task{Step: f.everything(t).Items[0].Step}, kubelet.SHA256, kubelet.Location)
 			dir := "/var/tmp/" + h.stagingPrefix() + "left"
 			t.Cleanup(func() { os.RemoveAll(dir) })
 			if err := errors.Join(os.Mkdir(dir, 0o700), os.WriteFile(filepath.Join(dir, name), content[:8<<20+9], 0o600)); err != nil {

@@ -9,26 +9,27 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/check"
 	"github.com/kinstall/kinstall/provision/internal/hostapply"
 	"github.com/kinstall/kinstall/provision/internal/rollback"
 )
 
-// The type turn is the execution state of the rolling update of one member. A member is one
+// turn is the execution state of the rolling update of one member. A member is one
 // instance of a service, such as etcd on one host. Package rollout decides which stage of the
 // update runs next. The fields need no mutex, because the stages of one member never run
 // concurrently.
 type turn struct {
 	node *graphNode
-	// The field changed lists the items applied so far. Their records are written to the host's
+	// changed lists the items applied so far. Their records are written to the host's
 	// state file only after the service passes its health check.
 	changed []changedItem
-	started bool         // the update has written the service's files and has begun to restart the service
-	before  processes    // the processes before the change
-	drains  []plan.Drain // load balancers from which this server can be removed during the update
-	drained []plan.Drain // load balancers from which this server is currently removed
+	started bool            // the update has written the service's files and has begun to restart the service
+	before  check.Processes // the processes before the change
+	drains  []plan.Drain    // load balancers from which this server can be removed during the update
+	drained []plan.Drain    // load balancers from which this server is currently removed
 	// cordoned means that this update cordoned the node and must uncordon it.
 	cordoned bool
-	now      processes // the processes that passed the health check
+	now      check.Processes // the processes that passed the health check
 }
 
 type changedItem struct {
@@ -36,7 +37,7 @@ type changedItem struct {
 	record fact.Record
 }
 
-// The method member returns the item of the service that is updated. The other items of the update
+// member returns the item of the service that is updated. The other items of the update
 // write that service's files.
 func (t *turn) member() plan.Item { return t.node.item() }
 
@@ -63,7 +64,7 @@ func keepsPod(member plan.Item) bool {
 func (r *run) precheckAndDrain(t *turn) error {
 	item := t.member()
 	r.executor.emit(Event{Kind: Started, Item: item})
-	why, err := "not changed, because the other members can't tolerate its downtime", r.executor.checks.waitBeforeChange(r.ctx, *item.Step.Rollout, r.reporter(item))
+	why, err := "not changed, because the other members can't tolerate its downtime", r.executor.parts.checks.WaitBeforeChange(r.ctx, *item.Step.Rollout, r.reporter(item))
 	if err == nil && r.ctx.Err() == nil {
 		why, err = "not changed", r.drainNode(t)
 	}
@@ -83,12 +84,12 @@ func (r *run) changeMember(t *turn) error {
 		t.node.begun = time.Now()
 	}
 	host := member.Step.Host
-	before, err := e.checks.processes(r.work, *member.Step.Rollout)
+	before, err := e.parts.checks.Processes(r.work, *member.Step.Rollout)
 	if err != nil {
 		return untouchedError{err}
 	}
 	t.before = before
-	t.before.reloaded, t.before.restarted = keepsProcess(member), keepsPod(member)
+	t.before.Reloaded, t.before.Restarted = keepsProcess(member), keepsPod(member)
 	m, err := e.Fleet.Connect(r.work, host)
 	if err == nil {
 		err = rollback.Backup(r.work, m, t.node.turnPlan.Kept)
@@ -101,13 +102,13 @@ func (r *run) changeMember(t *turn) error {
 	}
 	for _, item := range t.node.items {
 		task, err := e.newTask(r.work, item)
-		t.started, t.before.replaced = item.Step.ID() == member.Step.ID(), time.Now()
+		t.started, t.before.Replaced = item.Step.ID() == member.Step.ID(), time.Now()
 		if err == nil && t.started {
-			err = e.releaseFromKubeadm(r.work, item, r.reporter(item))
+			err = e.parts.predecessor.Release(r.work, item, r.reporter(item))
 		}
 		if err == nil && item.Change.Action != resource.NoOp {
 			e.emit(Event{Kind: Started, Item: item})
-			task.staged = t.node.staged[item.Step.ID()]
+			task.Staged = t.node.staged[item.Step.ID()]
 			var record fact.Record
 			if record, err = task.perform(r.work); err == nil {
 				item.Change.Record = record
@@ -124,7 +125,7 @@ func (r *run) changeMember(t *turn) error {
 			return err
 		}
 		t.changed = append(t.changed, changedItem{item, item.Change.Record})
-		e.setPendingRecord(item.Step.ID(), item.Change.Record)
+		e.session.SetPendingRecord(item.Step.ID(), item.Change.Record)
 	}
 	return nil
 }
@@ -136,12 +137,12 @@ func (r *run) waitHealthy(t *turn) error {
 	if t.node.begun.IsZero() { // changeMember did not run: this service needs only a health check
 		t.node.begun = time.Now()
 		r.executor.emit(Event{Kind: Started, Item: member})
-		t.before, t.started = anyProcesses, true
+		t.before, t.started = check.AnyProcesses, true
 		for _, item := range t.node.items {
 			t.changed = append(t.changed, changedItem{item, item.Change.Record})
 		}
 	}
-	now, err := r.executor.checks.waitAfterChange(r.work, *member.Step.Rollout, t.before, r.reporter(member))
+	now, err := r.executor.parts.checks.WaitAfterChange(r.work, *member.Step.Rollout, t.before, r.reporter(member))
 	t.now = now
 	if err == nil {
 		r.undrain(t)
@@ -166,23 +167,23 @@ func (r *run) rollBack(t *turn) error {
 		}
 	}
 	report := r.reporter(member)
-	if e.runByKubeadm(member) {
-		return r.rollBackToKubeadm(t)
+	if e.parts.predecessor.Runs(member) {
+		return e.parts.predecessor.RollBack(r.work, member, t.node.turnPlan.Kept, t.before.Rollback(*member.Step.Rollout).After, report)
 	}
 	files := t.node.turnPlan.Kept
 	if len(files) > 0 {
 		report("restoring the previous files")
 	}
-	before, err := e.checks.processes(r.work, *member.Step.Rollout)
+	before, err := e.parts.checks.Processes(r.work, *member.Step.Rollout)
 	if err != nil {
 		return fmt.Errorf("restoring %s failed: %w", rollback.Paths(files), err)
 	}
-	before.reloaded, before.replaced = keepsProcess(member), time.Now()
+	before.Reloaded, before.Replaced = keepsProcess(member), time.Now()
 	first, then := "", ""
 	if len(files) == 0 || !t.started || keepsPod(member) {
 		// The rollback does not restart the service, so the health check must not require a new
 		// process.
-		before = anyProcesses
+		before = check.AnyProcesses
 	} else {
 		first, then = rollback.RestartScripts(member)
 	}
@@ -196,14 +197,14 @@ func (r *run) rollBack(t *turn) error {
 	if err != nil {
 		return fmt.Errorf("restoring %s failed: %w", rollback.Paths(files), err)
 	}
-	if _, err := e.checks.waitAfterChange(r.work, t.before.rollback(*member.Step.Rollout), before, report); err != nil {
+	if _, err := e.parts.checks.WaitAfterChange(r.work, t.before.Rollback(*member.Step.Rollout), before, report); err != nil {
 		return fmt.Errorf("restored %s, but the health check still fails: %w", rollback.Paths(files), err)
 	}
 	r.uncordon(t)
 	return nil
 }
 
-// The method "record" writes the result of a rolling update to the host's state file, after the
+// record writes the result of a rolling update to the host's state file, after the
 // service has passed its health check. It then deletes the backups of secret files, which no
 // rollback needs any more.
 func (r *run) record(t *turn) error {
@@ -218,7 +219,7 @@ func (r *run) record(t *turn) error {
 			continue
 		}
 		if c.item.Step.ID() == t.member().Step.ID() {
-			c.record.Started = t.now.started(*c.item.Step)
+			c.record.Started = t.now.Started(*c.item.Step)
 		}
 		if !c.record.Empty() {
 			m.State.Put(id, c.record)

@@ -16,6 +16,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/check"
 	"github.com/kinstall/kinstall/provision/internal/rollback"
 )
 
@@ -23,11 +24,11 @@ import (
 type fakeChecks struct {
 	mu        sync.Mutex
 	asked     []string
-	runs      map[resource.Process]string                  // the running processes
-	unhealthy error                                        // result of waitBeforeChange
-	works     func(r plan.Rollout, before processes) error // result of waitAfterChange
-	opens     func(g resource.Gate) error                  // result of the method gate
-	reads     func(digest string) error                    // result of the method hasRead
+	runs      map[resource.Process]string                        // the running processes
+	unhealthy error                                              // result of WaitBeforeChange
+	works     func(r plan.Rollout, before check.Processes) error // result of WaitAfterChange
+	opens     func(g resource.Gate) error                        // result of the method gate
+	reads     func(digest string) error                          // result of the method HasRead
 }
 
 func (c *fakeChecks) note(what string) {
@@ -36,32 +37,32 @@ func (c *fakeChecks) note(what string) {
 	c.asked = append(c.asked, what)
 }
 
-func (c *fakeChecks) waitRenewed(context.Context, []string) error { return nil }
+func (c *fakeChecks) WaitRenewed(context.Context, []string) error { return nil }
 
-func (c *fakeChecks) processes(_ context.Context, _ plan.Rollout) (processes, error) {
-	return processes{identity: c.runs}, nil
+func (c *fakeChecks) Processes(_ context.Context, _ plan.Rollout) (check.Processes, error) {
+	return check.Processes{Identity: c.runs}, nil
 }
 
-func (c *fakeChecks) waitBeforeChange(_ context.Context, r plan.Rollout, _ func(string)) error {
+func (c *fakeChecks) WaitBeforeChange(_ context.Context, r plan.Rollout, _ func(string)) error {
 	c.note("before " + r.Group)
 	return c.unhealthy
 }
 
-func (c *fakeChecks) waitAfterChange(_ context.Context, r plan.Rollout, before processes, _ func(string)) (processes, error) {
+func (c *fakeChecks) WaitAfterChange(_ context.Context, r plan.Rollout, before check.Processes, _ func(string)) (check.Processes, error) {
 	what := "after " + r.Group
-	if !before.any {
-		for p, identity := range before.identity {
+	if !before.Any {
+		for p, identity := range before.Identity {
 			what += " " + p.Name() + "=" + identity
 		}
 	}
 	c.note(what)
 	if c.works == nil {
-		return processes{identity: c.runs}, nil
+		return check.Processes{Identity: c.runs}, nil
 	}
-	return processes{identity: c.runs}, c.works(r, before)
+	return check.Processes{Identity: c.runs}, c.works(r, before)
 }
 
-func (c *fakeChecks) gate(_ context.Context, g resource.Gate, _ func(string)) error {
+func (c *fakeChecks) Gate(_ context.Context, g resource.Gate, _ func(string)) error {
 	c.note("gate " + string(g.Kind))
 	if c.opens == nil {
 		return nil
@@ -197,7 +198,7 @@ func TestRollBackWithoutFiles(t *testing.T) {
 	delta.Items[0].Change.Action = resource.Restart
 	turnOf(delta, 0)
 	e := f.executor()
-	e.checks = &fakeChecks{works: func(plan.Rollout, processes) error { return errors.New("no answer") }}
+	e.checks = &fakeChecks{works: func(plan.Rollout, check.Processes) error { return errors.New("no answer") }}
 	_, err := e.Apply(t.Context(), delta)
 	if want := "no answer; restored the previous state, but the health check still fails: no answer"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("Apply: %v", err)
@@ -298,7 +299,7 @@ func TestFailedUpdateRollsBackAUnitsFiles(t *testing.T) {
 		}
 		return hosts
 	}
-	e.checks = &fakeChecks{works: func(plan.Rollout, processes) error {
+	e.checks = &fakeChecks{works: func(plan.Rollout, check.Processes) error {
 		switch holds("bad\n") {
 		case 0:
 			return nil
@@ -414,7 +415,7 @@ func TestRollBackAcrossRuns(t *testing.T) {
 		e := f.executor()
 		ctx, cancel := context.WithCancel(t.Context())
 		crashed := make(chan struct{})
-		e.checks = &fakeChecks{works: func(plan.Rollout, processes) error {
+		e.checks = &fakeChecks{works: func(plan.Rollout, check.Processes) error {
 			if c.crash {
 				close(crashed)
 				<-ctx.Done() // simulates the death of kinstall
@@ -476,7 +477,7 @@ func TestFailedUpdateRollsBackAManifest(t *testing.T) {
 			e := f.executor()
 			checks := &fakeChecks{
 				runs: map[resource.Process]string{{Host: "shaolin", Pod: "kube-apiserver"}: "uid 1"},
-				works: func(plan.Rollout, processes) error {
+				works: func(plan.Rollout, check.Processes) error {
 					if h.read(t, h.path(manifest)) == "good\n" && c.recover {
 						return nil
 					}
@@ -556,7 +557,7 @@ func TestRollingUpdateDrainsTheBalancers(t *testing.T) {
 			turnOf(delta, 0).Kept = []plan.KeptFile{{Step: delta.Items[0].Step.ID(), Path: manifest, Found: found}}
 			e := f.executor()
 			var during []string
-			e.checks = &fakeChecks{works: func(plan.Rollout, processes) error {
+			e.checks = &fakeChecks{works: func(plan.Rollout, check.Processes) error {
 				during = append(during, balancer.read(t, with.Path))
 				if h.read(t, h.path(manifest)) == "good\n" {
 					return nil

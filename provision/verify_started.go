@@ -2,12 +2,15 @@ package provision
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/panics"
+	"github.com/kinstall/kinstall/provision/internal/check"
 )
 
 // startedItems lists, by host, the processes that a run started outside rolling updates. On a first
@@ -61,18 +64,18 @@ func (r *run) verifyStarted() {
 func (r *run) verifyStartedOnHost(items []plan.Item) (failed plan.Item, err error) {
 	var all plan.Rollout
 	for _, item := range items {
-		for _, check := range item.Step.Rollout.After {
-			if !slices.Contains(all.After, check) {
-				all.After = append(all.After, check)
+		for _, c := range item.Step.Rollout.After {
+			if !slices.Contains(all.After, c) {
+				all.After = append(all.After, c)
 			}
 		}
 	}
-	now, err := r.executor.checks.waitAfterChange(r.work, all, anyProcesses, func(string) {})
+	now, err := r.executor.parts.checks.WaitAfterChange(r.work, all, check.AnyProcesses, func(string) {})
 	if err != nil {
 		var process *ProcessError
 		if errors.As(err, &process) {
 			for _, item := range items {
-				if p, _ := processOf(item); p == process.Process {
+				if p, _ := check.ProcessOf(item); p == process.Process {
 					return item, err
 				}
 			}
@@ -84,14 +87,14 @@ func (r *run) verifyStartedOnHost(items []plan.Item) (failed plan.Item, err erro
 		id := item.Step.Resource.ID()
 		if record, known := m.State.Record(id); known {
 			record.Unproven = false
-			record.Started = now.started(*item.Step)
+			record.Started = now.Started(*item.Step)
 			m.State.Put(id, record)
 		}
 	}
 	return plan.Item{}, nil
 }
 
-// The method "fail" changes the result of a finished step to Failed.
+// fail changes the result of a finished step to Failed.
 func (r *run) fail(item plan.Item, err error) {
 	if r.firstErr == nil {
 		r.firstErr = err
@@ -100,5 +103,30 @@ func (r *run) fail(item plan.Item, err error) {
 		if r.report.Results[i].Item.Step.ID() == item.Step.ID() {
 			r.report.Results[i].Kind, r.report.Results[i].Err = Failed, err
 		}
+	}
+}
+
+// leaderTimeout is how long apply waits for the leaders after an API outage. It covers a restart of
+// the pod, and the 15 seconds that the new process waits for the old Lease to expire.
+const leaderTimeout = time.Minute
+
+// verifyLeaders runs after all steps. If the API was unavailable, it waits until the controller
+// manager and the scheduler work again. They exit if they can't renew their Lease for 10 seconds,
+// which can happen just after the API server has passed its health check.
+//
+// A timeout is only a warning, because the change itself has passed its checks.
+func (r *run) verifyLeaders() {
+	e := r.executor
+	if r.firstErr != nil || r.ctx.Err() != nil {
+		return
+	}
+	leases := e.delta.InterruptedLeases()
+	if len(leases) == 0 {
+		return
+	}
+	ctx, cancel := e.Fleet.WithTimeout(r.ctx, leaderTimeout)
+	defer cancel()
+	if err := e.parts.checks.WaitRenewed(ctx, leases); err != nil {
+		e.Fleet.Options.Log(fmt.Sprintf("Warning: could not confirm that the controller manager and the scheduler work again; run `kinstall status`: %v", err))
 	}
 }

@@ -8,11 +8,12 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/step"
 )
 
 // Block writes a file in which kinstall manages only one block of lines. The plan has already
 // computed the new content of the whole file.
-func Block(ctx context.Context, t *Task, b resource.Block) (fact.Record, error) {
+func Block(ctx context.Context, t *step.Task, b resource.Block) (fact.Record, error) {
 	if t.Change.Text == nil {
 		return fact.Record{}, fmt.Errorf("%s: no text planned", t.Label)
 	}
@@ -22,7 +23,7 @@ func Block(ctx context.Context, t *Task, b resource.Block) (fact.Record, error) 
 }
 
 // RemoveBlock deletes kinstall's block from a file and keeps the rest.
-func RemoveBlock(ctx context.Context, t *Task, o resource.Orphan) error {
+func RemoveBlock(ctx context.Context, t *step.Task, o resource.Orphan) error {
 	file, name, _ := strings.Cut(o.Was.Name(), "#")
 	block := resource.Block{Path: file, Name: name}
 	facts, _, err := t.Machine.Ask(ctx, block.Queries())

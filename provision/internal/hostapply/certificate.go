@@ -7,12 +7,13 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/step"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
 // Certificate issues a certificate, and writes the certificate and its key to the host. If only the
 // modes or owners of the existing files are wrong, it corrects them and issues nothing.
-func Certificate(ctx context.Context, t *Task, c resource.Certificate) (fact.Record, error) {
+func Certificate(ctx context.Context, t *step.Task, c resource.Certificate) (fact.Record, error) {
 	if t.Change.Action == resource.Update { // Update means that only the modes or owners differ
 		own, keyOwn := c.Own(), c.KeyOwn()
 		return t.Change.Record, t.Machine.Script(ctx, t.Label, fmt.Sprintf(

@@ -1,10 +1,10 @@
 package hostapply
 
-// clusterChains matches the name prefixes of the iptables chains that kube-proxy, the kubelet,
+// ClusterChains matches the name prefixes of the iptables chains that kube-proxy, the kubelet,
 // kube-router, flannel and the CNI plugins create.
-const clusterChains = "KUBE|CNI|FLANNEL"
+const ClusterChains = "KUBE|CNI|FLANNEL"
 
-// removeChainsFunction defines the shell function remove_chains. That function deletes the iptables
+// RemoveChainsFunction defines the shell function remove_chains. That function deletes the iptables
 // chains whose name prefix matches a regular expression, and the rules that jump to these chains.
 //
 // The output of iptables-save is unreliable: it omits the matches, and sometimes the rules, that it
@@ -12,7 +12,7 @@ const clusterChains = "KUBE|CNI|FLANNEL"
 // The function therefore never writes a saved rule back, and does not rely on rule numbers. It
 // deletes each jump rule by its text, which can match only a jump to the same chain. If that
 // deletion fails, the emptied chain remains and has no effect.
-const removeChainsFunction = `transaction() { { echo "*$table"; cat; echo COMMIT; } | "$program-restore" -w --noflush; }
+const RemoveChainsFunction = `transaction() { { echo "*$table"; cat; echo COMMIT; } | "$program-restore" -w --noflush; }
 remove_chains() {
 	for program in iptables ip6tables; do
 		saved=$("$program-save" 2>/dev/null) || saved=${saved:+"$saved$nl# The rest is incompatible"}

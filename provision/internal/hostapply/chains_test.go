@@ -1,4 +1,4 @@
-package hostapply
+package hostapply_test
 
 import (
 	"os"
@@ -12,6 +12,8 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/hostapply"
+	"github.com/kinstall/kinstall/provision/internal/reset"
 )
 
 const (
@@ -76,11 +78,11 @@ func rulesAfter(t *testing.T, setup, edit, script string) string {
 }
 
 func TestRemovingChainsKeepsOtherRules(t *testing.T) {
-	const reset = resetFunctions + "rules\n"
+	const rules = reset.Functions + "rules\n"
 	for _, tt := range []struct{ name, script, edit, want string }{
-		{"reset", reset, misprint, usersRules},
-		{"network policies", PolicyRulesScript, misprint, usersRules + proxyRules},
-		{"hidden jump", reset, "/^-A INPUT -j KUBE-ROUTER-INPUT/d", usersRules + "iptables -N KUBE-ROUTER-INPUT; iptables -A INPUT -j KUBE-ROUTER-INPUT\n"},
+		{"reset", rules, misprint, usersRules},
+		{"network policies", hostapply.PolicyRulesScript, misprint, usersRules + proxyRules},
+		{"hidden jump", rules, "/^-A INPUT -j KUBE-ROUTER-INPUT/d", usersRules + "iptables -N KUBE-ROUTER-INPUT; iptables -A INPUT -j KUBE-ROUTER-INPUT\n"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if diff := cmp.Diff(rulesAfter(t, tt.want, "", ""), rulesAfter(t, usersRules+proxyRules+routerRules, tt.edit, tt.script)); diff != "" {
@@ -93,12 +95,12 @@ func TestRemovingChainsKeepsOtherRules(t *testing.T) {
 func TestRemovingChainsReportsAnUnreadableTable(t *testing.T) {
 	const unreadable = "/^\\*filter/,/^COMMIT/c# Table `filter' is incompatible, use 'nft' tool."
 	rules := rulesAfter(t, usersRules+routerRules, "", "")
-	got := rulesAfter(t, usersRules+routerRules, unreadable, PolicyRulesScript)
+	got := rulesAfter(t, usersRules+routerRules, unreadable, hostapply.PolicyRulesScript)
 	if !strings.HasPrefix(got, "iptables-save can't read all rules") || !strings.HasSuffix(got, "failed\n"+rules) {
 		t.Errorf("want a failure and unchanged rules, got:\n%s", got)
 	}
 	const nft = "nft() { echo 'table ip filter { chain INPUT { } }'; }\n"
-	if diff := cmp.Diff(rulesAfter(t, usersRules, "", ""), rulesAfter(t, usersRules, unreadable, nft+PolicyRulesScript)); diff != "" {
+	if diff := cmp.Diff(rulesAfter(t, usersRules, "", ""), rulesAfter(t, usersRules, unreadable, nft+hostapply.PolicyRulesScript)); diff != "" {
 		t.Errorf("a table without the cluster's chains (-want +got):\n%s", diff)
 	}
 }
@@ -110,7 +112,7 @@ func TestFirewalldReloadRestoresOnlyTheClustersRules(t *testing.T) {
 		state.Resources[string(resource.FirewallRule{Table: "filter", Chain: "FORWARD", Rule: []string{"-s", source, "-j", "ACCEPT"}}.ID())] = &fact.Record{}
 	}
 	want := rulesAfter(t, "iptables -P FORWARD DROP\n"+proxyRules+routerRules+own, "", "")
-	if diff := cmp.Diff(want, rulesAfter(t, usersRules+proxyRules+routerRules+own, misprint, firewalldReload(state))); diff != "" {
+	if diff := cmp.Diff(want, rulesAfter(t, usersRules+proxyRules+routerRules+own, misprint, hostapply.FirewalldReload(state))); diff != "" {
 		t.Errorf("rules (-want +got):\n%s", diff)
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/internal/step"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
@@ -13,7 +14,7 @@ import (
 // checks the condition again at this point, because earlier steps may have made it true since the
 // plan. After the command, the condition must be true. If it is not, the step fails, because every
 // later plan would repeat the command.
-func Command(ctx context.Context, t *Task, c resource.Command) (fact.Record, error) {
+func Command(ctx context.Context, t *step.Task, c resource.Command) (fact.Record, error) {
 	script := "sh -ec " + shell.Quote(c.Script) + " >&2\n"
 	if c.Unless != "" {
 		script = fmt.Sprintf(`unless=%s

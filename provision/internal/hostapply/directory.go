@@ -7,11 +7,12 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/internal/service"
+	"github.com/kinstall/kinstall/provision/internal/step"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
 // Directory creates a directory, or corrects its mode and owner.
-func Directory(ctx context.Context, t *Task, d resource.Directory) (fact.Record, error) {
+func Directory(ctx context.Context, t *step.Task, d resource.Directory) (fact.Record, error) {
 	own, dir := d.Own(), shell.Quote(d.Path)
 	script := fmt.Sprintf("umask 022 # for parent directories\ninstall -d -m %04[2]o -o %[3]s -g %[4]s -- %[1]s\numask 077\nrelabel %[1]s\n", dir, own.Mode, shell.Quote(own.Owner), shell.Quote(own.Group))
 	if d.Unit != "" {

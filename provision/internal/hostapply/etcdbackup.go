@@ -7,13 +7,14 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/internal/step"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
 // EtcdBackup takes an etcd snapshot on the host. The backup script runs in a subshell, so that its
 // variables and exit statements do not affect the code that kinstall adds to every script
 // (fleet.ScriptHeader).
-func EtcdBackup(ctx context.Context, t *Task, b resource.EtcdBackup) (fact.Record, error) {
+func EtcdBackup(ctx context.Context, t *step.Task, b resource.EtcdBackup) (fact.Record, error) {
 	out, err := t.Machine.Output(ctx, t.Label, fmt.Sprintf("(\nset -- %s\n%s)\n", shell.Quote(b.Label), b.Script))
 	if err != nil {
 		return fact.Record{}, &BackupError{err}

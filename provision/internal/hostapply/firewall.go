@@ -6,11 +6,12 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/internal/step"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
 // FirewallRule inserts an iptables rule at the start of its chain, unless the rule exists.
-func FirewallRule(ctx context.Context, t *Task, r resource.FirewallRule) (fact.Record, error) {
+func FirewallRule(ctx context.Context, t *step.Task, r resource.FirewallRule) (fact.Record, error) {
 	return t.Change.Record, t.Machine.Script(ctx, t.Label, insertRuleScript(r))
 }
 
@@ -24,7 +25,7 @@ func insertRuleScript(r resource.FirewallRule) string {
 }
 
 // RemoveFirewallRule deletes an iptables rule if it exists.
-func RemoveFirewallRule(ctx context.Context, t *Task, o resource.Orphan) error {
+func RemoveFirewallRule(ctx context.Context, t *step.Task, o resource.Orphan) error {
 	r, err := resource.ParseFirewallRule(o.Was)
 	if err != nil {
 		return err
@@ -38,13 +39,13 @@ func RemoveFirewallRule(ctx context.Context, t *Task, o resource.Orphan) error {
 // RemovePolicyRules deletes the iptables rules with which kube-router enforces network policies. It
 // first waits for kube-router to exit, which takes a few seconds. If kube-router is still running
 // after a minute, the user must have deployed it, and the rules are kept.
-func RemovePolicyRules(ctx context.Context, t *Task, _ resource.Orphan) error {
+func RemovePolicyRules(ctx context.Context, t *step.Task, _ resource.Orphan) error {
 	return t.Machine.Script(ctx, t.Label, PolicyRulesScript)
 }
 
 // PolicyRulesScript deletes kube-router's chains and the rules that jump to them. If ipset is not
 // installed, the unused IP sets remain until the next boot, which is harmless.
-const PolicyRulesScript = removeChainsFunction + `tries=60
+const PolicyRulesScript = RemoveChainsFunction + `tries=60
 while pgrep -x kube-router >/dev/null; do
 	tries=$((tries - 1))
 	if [ "$tries" = 0 ]; then exit 0; fi

@@ -10,6 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/step"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
@@ -26,7 +27,7 @@ const (
 // (https://github.com/firewalld/firewalld/issues/863). The script therefore immediately restores
 // the rules that are listed in the host's state file, and the chains of the Kubernetes components.
 // It restores no other rule, because iptables-save may print a rule incorrectly (see
-// removeChainsFunction).
+// RemoveChainsFunction).
 func firewalldReload(state fact.State) string {
 	var before, after strings.Builder
 	for i, id := range slices.Sorted(maps.Keys(state.Resources)) {
@@ -50,7 +51,7 @@ firewall-cmd --reload >/dev/null
 // The script restores nothing if the components have already added their rules again, or if this
 // version of iptables misreads kube-router's rules. The components then recreate the chains
 // themselves.
-const restoreChainsScript = `own='(` + clusterChains + `)-'
+const restoreChainsScript = `own='(` + ClusterChains + `)-'
 for program in iptables ip6tables; do
 	rules=$rules4
 	if [ "$program" = ip6tables ]; then rules=$rules6; fi
@@ -69,7 +70,7 @@ done
 // FirewalldZone writes kinstall's firewalld zone and policy files, and reloads firewalld. If
 // firewalld rejects the files, it removes them and fails, because invalid files would prevent
 // firewalld from starting the next time.
-func FirewalldZone(ctx context.Context, t *Task, z resource.FirewalldZone) (fact.Record, error) {
+func FirewalldZone(ctx context.Context, t *step.Task, z resource.FirewalldZone) (fact.Record, error) {
 	zone, policy := z.On(t.Facts).Files()
 	own := resource.Ownership{Mode: 0o644, Owner: "root", Group: "root"}
 	return t.Change.Record, t.Machine.WriteFiles(ctx, t.Label,
@@ -85,7 +86,7 @@ fi
 // RemoveFirewalldZone deletes kinstall's firewalld zone and policy files, and reloads firewalld if
 // it is running. The reload may delete kinstall's iptables rules. They are not restored, because
 // the host is being removed from the cluster.
-func RemoveFirewalldZone(ctx context.Context, t *Task, _ resource.Orphan) error {
+func RemoveFirewalldZone(ctx context.Context, t *step.Task, _ resource.Orphan) error {
 	return t.Machine.Script(ctx, t.Label, "rm -f -- "+shell.Join(firewalldZone, firewalldPolicy, firewalldOldPolicy)+`
 if command -v firewall-cmd >/dev/null && systemctl is-active -q firewalld; then
 `+firewalldReload(fact.State{})+`fi

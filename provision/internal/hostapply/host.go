@@ -7,13 +7,14 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/step"
 	"github.com/kinstall/kinstall/provision/probe"
 	"github.com/kinstall/kinstall/provision/shell"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
 // Hostname writes /etc/hostname and sets the running hostname.
-func Hostname(ctx context.Context, t *Task, h resource.Hostname) (fact.Record, error) {
+func Hostname(ctx context.Context, t *step.Task, h resource.Hostname) (fact.Record, error) {
 	w := fleet.FileWrite{Path: "/etc/hostname", Content: []byte(h.Name + "\n"), Own: resource.Ownership{Mode: 0o644, Owner: "root", Group: "root"}}
 	return t.Change.Record, t.Machine.Write(ctx, ssh.Command{
 		Label:  t.Label,
@@ -24,7 +25,7 @@ func Hostname(ctx context.Context, t *Task, h resource.Hostname) (fact.Record, e
 }
 
 // Sysctl sets a parameter in the running kernel.
-func Sysctl(ctx context.Context, t *Task, s resource.Sysctl) (fact.Record, error) {
+func Sysctl(ctx context.Context, t *step.Task, s resource.Sysctl) (fact.Record, error) {
 	// Write directly, without sysctl(8), so that the kernel's error is reported.
 	file, err := probe.SysctlPath(s.Key)
 	if err != nil {
@@ -40,6 +41,6 @@ func Sysctl(ctx context.Context, t *Task, s resource.Sysctl) (fact.Record, error
 }
 
 // Module loads a kernel module.
-func Module(ctx context.Context, t *Task, m resource.Module) (fact.Record, error) {
+func Module(ctx context.Context, t *step.Task, m resource.Module) (fact.Record, error) {
 	return t.Change.Record, t.Machine.Script(ctx, t.Label, "piped modprobe -- "+shell.Quote(m.Name)+"\n")
 }

@@ -6,11 +6,12 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/internal/step"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
 // RemoveLink deletes a network interface if it exists.
-func RemoveLink(ctx context.Context, t *Task, o resource.Orphan) error {
+func RemoveLink(ctx context.Context, t *step.Task, o resource.Orphan) error {
 	name := shell.Quote(o.Was.Name())
 	return t.Machine.Script(ctx, t.Label, fmt.Sprintf(
 		"if ip link show dev %[1]s >/dev/null 2>&1; then ip link del dev %[1]s; fi\n", name))
@@ -18,7 +19,7 @@ func RemoveLink(ctx context.Context, t *Task, o resource.Orphan) error {
 
 // PodMTU sets the MTU of a bridge, its ports and their peer interfaces in the pods. The kernel
 // adapts existing TCP connections to the new size.
-func PodMTU(ctx context.Context, t *Task, m resource.PodMTU) (fact.Record, error) {
+func PodMTU(ctx context.Context, t *step.Task, m resource.PodMTU) (fact.Record, error) {
 	return t.Change.Record, t.Machine.Script(ctx, t.Label, fmt.Sprintf(`bridge=%s mtu=%d
 # "12: veth1@if2: <...": the port's number and name.
 ports=$(ip -o link show master "$bridge" | sed -n 's/^\([0-9]*\): \([^@:]*\).*/\1 \2/p')

@@ -8,6 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/step"
 )
 
 // pkiCopier is implemented by *pki.Store.
@@ -18,7 +19,7 @@ type pkiCopier interface {
 // PKICopy writes the encrypted copy of the pki directory to a node. If possible, it encrypts the
 // copy for the recovery key that the node already has. Only one file then changes, and it is
 // replaced atomically, so a crash can't leave the node with a copy that its key can't decrypt.
-func PKICopy(ctx context.Context, t *Task, c resource.PKICopy) (fact.Record, error) {
+func PKICopy(ctx context.Context, t *step.Task, c resource.PKICopy) (fact.Record, error) {
 	copier, ok := t.Authorities.(pkiCopier)
 	if !ok {
 		return fact.Record{}, errors.New("the pki directory can't be copied")

@@ -11,18 +11,19 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/step"
 	"github.com/kinstall/kinstall/provision/shell"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
 // Route adds or replaces one route.
-func Route(ctx context.Context, t *Task, r resource.Route) (fact.Record, error) {
+func Route(ctx context.Context, t *step.Task, r resource.Route) (fact.Record, error) {
 	words := append(append([]string{r.Destination}, r.Way()...), "metric", routeMetric)
 	return t.Change.Record, t.Machine.Script(ctx, t.Label, ipFor(r.Destination)+" route replace "+shell.Join(words...)+"\n")
 }
 
 // RemoveRoute deletes one route.
-func RemoveRoute(ctx context.Context, t *Task, o resource.Orphan) error {
+func RemoveRoute(ctx context.Context, t *step.Task, o resource.Orphan) error {
 	return t.Machine.Script(ctx, t.Label, deleteRoute(o.Was.Name()))
 }
 
@@ -34,7 +35,7 @@ func deleteRoute(destination string) string {
 
 // StaticRoutes sets all desired routes with one "ip -batch" call, and then deletes obsolete routes.
 // Setting a route that is already correct has no effect.
-func StaticRoutes(ctx context.Context, t *Task, r resource.StaticRoutes) (fact.Record, error) {
+func StaticRoutes(ctx context.Context, t *step.Task, r resource.StaticRoutes) (fact.Record, error) {
 	script := staticRoutesScript(t.Change.Removes)
 	return t.Change.Record, t.Machine.Write(ctx, ssh.Command{Label: t.Label, Script: script, Stdin: routeBatch(r, " metric "+routeMetric), Root: true})
 }
@@ -53,7 +54,7 @@ func staticRoutesScript(removes []string) string {
 // InterimRoutes sets temporary routes while the pod network changes. The new routing daemon takes
 // them over, so kinstall does not mark them as its own. They get neither resource.RouteMetric nor a
 // record in the host's state file.
-func InterimRoutes(ctx context.Context, t *Task, r resource.InterimRoutes) (fact.Record, error) {
+func InterimRoutes(ctx context.Context, t *step.Task, r resource.InterimRoutes) (fact.Record, error) {
 	return fact.Record{}, t.Machine.Write(ctx, ssh.Command{Label: t.Label, Script: fleet.ScriptHeader + setRoutes, Stdin: routeBatch(r.StaticRoutes, ""), Root: true})
 }
 
@@ -71,7 +72,7 @@ func routeBatch(r resource.StaticRoutes, suffix string) []byte {
 
 // RemoveStaticRoutes deletes kinstall's routes to the address ranges that the host's state file
 // lists for this resource. It deletes only routes whose next hop is another host.
-func RemoveStaticRoutes(ctx context.Context, t *Task, o resource.Orphan) error {
+func RemoveStaticRoutes(ctx context.Context, t *step.Task, o resource.Orphan) error {
 	return t.Machine.Script(ctx, t.Label, removeRoutesScript(o.Record.Ranges))
 }
 
@@ -85,7 +86,7 @@ func removeRoutesScript(ranges []string) string {
 }
 
 // RemoveDynamicRoutes deletes the routes that a pod network's daemon has set.
-func RemoveDynamicRoutes(ctx context.Context, t *Task, o resource.Orphan) error {
+func RemoveDynamicRoutes(ctx context.Context, t *step.Task, o resource.Orphan) error {
 	return t.Machine.Script(ctx, t.Label, removeDynamicScript(o.Was.Name()))
 }
 

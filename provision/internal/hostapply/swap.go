@@ -7,11 +7,12 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/step"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
 // SwapOff turns swap off and keeps it off after a reboot.
-func SwapOff(ctx context.Context, t *Task, _ resource.SwapOff) (fact.Record, error) {
+func SwapOff(ctx context.Context, t *step.Task, _ resource.SwapOff) (fact.Record, error) {
 	script := "swapoff -a\n"
 	if services := t.Change.Removes; len(services) > 0 {
 		script = fmt.Sprintf("systemctl disable --now --quiet -- %s\n", shell.Join(services...)) + script

@@ -1,0 +1,222 @@
+package check
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/panics"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/fleet"
+)
+
+const (
+	// unusableTimeout is how long waitUsable keeps waiting while pods are unusable for the same
+	// known cause.
+	unusableTimeout = time.Minute
+	// usableInterval is the polling interval for pods and nodes.
+	usableInterval = time.Second
+)
+
+// UnusableError lists the problems that prevent pods from running or from using the cluster's
+// network.
+type UnusableError struct{ All []plan.Unusable }
+
+func (e *UnusableError) Error() string {
+	const most = 3
+	var texts []string
+	for _, u := range e.All {
+		texts = append(texts, u.String())
+	}
+	if more := len(texts) - most; more > 0 {
+		texts = append(texts[:most], fmt.Sprintf("%d more", more))
+	}
+	return strings.Join(texts, "; ")
+}
+
+// Hint returns the first hint among the problems.
+func (e *UnusableError) Hint() string {
+	for _, u := range e.All {
+		if u.Hint != "" {
+			return u.Hint
+		}
+	}
+	return ""
+}
+
+// awaitAPIEndpoints waits until the Service "kubernetes" no longer lists the addresses of
+// earlier API servers. These addresses stay listed until their leases expire. In
+// the meantime, some connections from pods to the API fail and others succeed, so a successful
+// probe would not prove that the cluster works.
+//
+// A timeout is not an error, because an unexpected address may be an advertise-address that the
+// user has set.
+func (e Cluster) awaitAPIEndpoints(ctx context.Context, report func(string)) {
+	var addresses []string
+	for _, h := range e.Fleet.Inventory.With(inventory.RoleMaster) {
+		addresses = append(addresses, h.Address.String())
+	}
+	ctx, cancel := e.Fleet.WithTimeout(ctx, unusableTimeout)
+	defer cancel()
+	_ = e.until(ctx, report, func(ctx context.Context) error {
+		client, err := e.Kubernetes(ctx)
+		if err != nil {
+			return err
+		}
+		old, err := client.OtherAPIEndpoints(ctx, addresses)
+		if len(old) > 0 {
+			return fmt.Errorf("the Service kubernetes still has the endpoints %s", strings.Join(old, ", "))
+		}
+		return err
+	})
+}
+
+// waitUsable waits until every node can run pods and the pods can use the cluster's network. It
+// fails early if a problem with a known cause persists for unusableTimeout. If g.Host is set, it
+// checks only that node.
+func (e Cluster) waitUsable(ctx context.Context, g resource.Gate, report func(string)) error {
+	if e.OldEndpoints {
+		e.awaitAPIEndpoints(ctx, report)
+	}
+	// This map keeps the probe results of the hosts that have passed the pod connectivity check, so
+	// that these hosts are not probed again.
+	views := map[string]plan.Observation{}
+	var last error
+	hint, since := "", time.Now()
+	for {
+		err := e.tryUsable(ctx, g, views)
+		if err == nil {
+			return nil
+		}
+		last = latestCause(ctx, last, err, report)
+		cause, unusable, lost := "", (*UnusableError)(nil), (*fleet.LockLostError)(nil)
+		if errors.As(err, &unusable) {
+			cause = unusable.Hint()
+		}
+		if cause != hint {
+			hint, since = cause, time.Now()
+		}
+		if errors.As(err, &lost) || hint != "" && time.Since(since) >= e.Fleet.Scaled(unusableTimeout) {
+			return err
+		}
+		select {
+		case <-time.After(usableInterval):
+		case <-ctx.Done():
+			return waitEnded(ctx, last)
+		}
+	}
+}
+
+// tryNewDNSPods checks that a new CoreDNS pod is ready, if this apply has changed the Deployment.
+// Otherwise, an old pod could answer the DNS check just before it is replaced.
+func (e Cluster) tryNewDNSPods(ctx context.Context, client *cluster.Client) error {
+	for _, item := range e.Delta.Items {
+		o, ok := item.Step.Resource.(resource.Object)
+		if ok && !o.Addon && o.Kind == "Deployment" && o.Name == "coredns" && item.Change.Action == resource.Update {
+			return client.OnlyOldPods(ctx, cluster.Workload{Kind: o.Kind, Namespace: o.Namespace, Name: o.Name})
+		}
+	}
+	return nil
+}
+
+// tryUsable makes one attempt of the check that waitUsable repeats. It first queries the Kubernetes
+// API for the status of the nodes and system pods. If the API shows no problem, it then probes the
+// pod network from the hosts.
+func (e Cluster) tryUsable(ctx context.Context, g resource.Gate, views map[string]plan.Observation) error {
+	p := e.Delta.Plan
+	client, err := e.Kubernetes(ctx)
+	if err != nil {
+		return err
+	}
+	if err := e.tryRepairedNodes(ctx, client); err != nil {
+		return err
+	}
+	if err := e.tryNewDNSPods(ctx, client); err != nil {
+		return err
+	}
+	queries := append(plan.UsableQueries(p.Inventory), plan.DNSServiceQueries(p.Inventory)...)
+	observed := plan.Observed{Hosts: map[string]plan.Observation{}}
+	names, unusable := p.Hosts(), p.Unusable
+	if g.Host != "" {
+		names, queries = []string{g.Host}, append(queries, g.Asks...)
+		unusable = func(o plan.Observed) []plan.Unusable { // the DNS pods may be waiting for this node to be uncordoned
+			return slices.DeleteFunc(p.Unusable(o), func(u plan.Unusable) bool { return u.Step.Kind() != resource.KindNode })
+		}
+	}
+	var hosts []inventory.Host
+	for _, name := range names {
+		if h, ok := p.Inventory.Host(name); ok && h.IsNode() && e.Delta.Unreachable[name] == nil {
+			hosts = append(hosts, h)
+			queries = append(queries, fact.Query{Kind: fact.KindNode, Name: name})
+			observed.Hosts[name] = views[name]
+		}
+	}
+	if observed.Cluster, err = client.Observe(ctx, queries); err != nil {
+		return err
+	}
+	if all := unusable(observed); len(all) > 0 {
+		return &UnusableError{all}
+	}
+	var mu sync.Mutex
+	var group panics.Group
+	group.SetLimit(e.Fleet.Options.Parallelism)
+	for _, h := range hosts {
+		if _, seen := views[h.Name]; seen {
+			continue
+		}
+		group.Go(func() error {
+			m, err := e.Fleet.Connect(ctx, h.Name)
+			if err != nil {
+				return err
+			}
+			var peers []string
+			if peer := plan.PodPeer(observed.Cluster, h.Name); peer != "" {
+				peers = append(peers, peer)
+			}
+			facts, _, err := m.Ask(ctx, plan.PodViewQueries(p.Inventory, h, peers...))
+			mu.Lock()
+			defer mu.Unlock()
+			observed.Hosts[h.Name] = plan.Observation{Facts: facts}
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return err
+	}
+	all := unusable(observed)
+	for _, h := range hosts {
+		step := plan.NewStepID(plan.Cluster, resource.Node{Name: h.Name}.ID())
+		if !slices.ContainsFunc(all, func(u plan.Unusable) bool { return u.Step == step }) {
+			views[h.Name] = observed.Hosts[h.Name]
+		}
+	}
+	if len(all) > 0 {
+		return &UnusableError{all}
+	}
+	return nil
+}
+
+// tryRepairedNodes checks the nodes whose image layers this run has repaired. It returns an error
+// while a pod on such a node still fails to start because of a missing layer. The kubelet can take
+// up to 15 seconds to try the pod again.
+func (e Cluster) tryRepairedNodes(ctx context.Context, client *cluster.Client) error {
+	nodes := e.Delta.LayerRepairs()
+	if len(nodes) == 0 {
+		return nil
+	}
+	health, err := client.Health(ctx, false)
+	for _, s := range health.Sandboxes {
+		if slices.Contains(nodes, s.Node) && fact.MissingLayers.MatchString(s.Message) {
+			return fmt.Errorf("node %s: pod %s/%s has not started yet: %s", s.Node, s.Namespace, s.Pod, s.Message)
+		}
+	}
+	return err
+}

@@ -1,0 +1,82 @@
+// Package clusterapply changes Node objects, etcd's members and the data in etcd.
+package clusterapply
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/internal/drain"
+	"github.com/kinstall/kinstall/provision/internal/step"
+)
+
+// Appliers makes the changes of one apply.
+type Appliers struct {
+	*step.Session
+	Nodes drain.Nodes
+	// WatchCrashes returns an error when a process fails permanently, or nil when its context is done.
+	WatchCrashes func(context.Context, resource.Process) error
+}
+
+// Node sets the labels and taints of a node, and drains the node if the inventory asks for it.
+func (ap *Appliers) Node(ctx context.Context, t *step.Task, n resource.Node) (fact.Record, error) {
+	client, err := ap.Kubernetes(ctx)
+	if err != nil {
+		return fact.Record{}, err
+	}
+	patching, cancel := ap.Fleet.WithTimeout(ctx, step.GateTimeout)
+	defer cancel()
+	t.Report("waiting for the kubelet to register")
+	if err := client.ApplyNode(patching, n); err != nil || n.Schedule != resource.Drained {
+		return fact.Record{}, err
+	}
+	err = drain.Node(ctx, ap.Session, ap.Nodes, n.Name, 0, t.Report)
+	if found, unknown := ap.Delta.Observed.Cluster.Node(n.Name); err != nil && (unknown != nil || !found.Unschedulable) {
+		err = errors.Join(err, ap.Nodes.Uncordon(ctx, n.Name, resource.CordonForState))
+	}
+	return fact.Record{}, err
+}
+
+// RemoveNode deletes a Node object.
+func (ap *Appliers) RemoveNode(ctx context.Context, t *step.Task, o resource.Orphan) error {
+	return ap.Nodes.Remove(ctx, o.Was.Name())
+}
+
+// Drain cordons and drains the node of a host that is being removed. If the drain fails,
+// Drain uncordons the node, unless the node was already cordoned for another reason.
+func (ap *Appliers) Drain(ctx context.Context, t *step.Task, d resource.Drain) (fact.Record, error) {
+	nodes := ap.Nodes
+	own, err := nodes.Cordon(ctx, d.Node, resource.CordonForDeparture)
+	if err != nil {
+		return fact.Record{}, err
+	}
+	err = drain.Node(ctx, ap.Session, ap.Nodes, d.Node, 0, t.Report)
+	if err != nil && own {
+		err = errors.Join(err, nodes.Uncordon(ctx, d.Node, resource.CordonForDeparture))
+	}
+	return fact.Record{}, err
+}
+
+// RemoveHost cleans up the state file of a host that was removed from the inventory, if the plan
+// could read that file. It deletes the records of cluster-wide resources, such as Kubernetes
+// objects.
+//
+// The control-plane nodes also list the host in their own state files. The executor deletes that
+// record afterwards, as it does for every removed resource.
+func (ap *Appliers) RemoveHost(ctx context.Context, t *step.Task, o resource.Orphan) error {
+	if !slices.Contains(ap.Delta.Hosts(), o.Was.Name()) {
+		return nil
+	}
+	m, err := ap.Fleet.Connect(ctx, o.Was.Name())
+	if err != nil {
+		return err
+	}
+	for id := range m.State.Snapshot().Resources {
+		if d, _ := resource.Describe(resource.ID(id).Kind()); d.Scope != resource.ScopeHost {
+			m.State.Remove(resource.ID(id))
+		}
+	}
+	return m.Flush(ctx)
+}

@@ -1,0 +1,29 @@
+package daemons
+
+import (
+	"context"
+
+	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/service"
+	"github.com/kinstall/kinstall/provision/internal/step"
+)
+
+// StaticPod writes a manifest, or restarts its pod.
+func (ap *Appliers) StaticPod(ctx context.Context, t *step.Task, p resource.StaticPod) (fact.Record, error) {
+	if t.Change.Action == resource.Restart {
+		return fact.Record{}, t.Machine.Script(ctx, t.Label, service.RestartPodScript(p, t.Change.Evidence))
+	}
+	digests, err := ap.InputDigests(t, p.Inputs)
+	if err != nil {
+		return fact.Record{}, err
+	}
+	content := []byte(p.On(t.Facts).RenderWith(digests))
+	write := fleet.FileWrite{Label: t.Label, Path: p.Path, Content: content, Own: p.Own(), Before: t.Change.Evidence, First: service.FindOldPodScript(p, ""), Renew: ap.Displace(t) + service.ReplacePodScript(p)}
+	if p.WithKubelet {
+		write.First, write.Renew, write.Then = "systemctl stop "+plan.KubeletUnit+"\n"+write.First, "", service.KillOldPod+"systemctl start "+plan.KubeletUnit+"\n"
+	}
+	return p.Own().Record(map[string]string{p.Path: resource.SHA256(content)}), t.Machine.WriteFile(ctx, write)
+}

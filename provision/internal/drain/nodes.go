@@ -1,0 +1,81 @@
+// Package drain takes a node or an API server out of service, and back into it.
+package drain
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/internal/step"
+)
+
+// Nodes cordons, drains and deletes Kubernetes nodes. The reason
+// for a cordon is one of the resource.CordonFor… constants.
+type Nodes interface {
+	// Cordon marks a node unschedulable. It returns false if the node was already cordoned for
+	// another reason.
+	Cordon(ctx context.Context, node, why string) (own bool, err error)
+	// Uncordon removes a cordon only if it was set for the same reason.
+	Uncordon(ctx context.Context, node, why string) error
+	// Drain evicts the pods of a cordoned node and waits until they are gone. For the time
+	// "spare", it does not evict the last ready replica of a workload.
+	Drain(ctx context.Context, node string, spare time.Duration, report func(string)) error
+	// Remove deletes a Node object.
+	Remove(ctx context.Context, node string) error
+}
+
+// Cluster implements Nodes with the Kubernetes API.
+type Cluster struct{ *step.Session }
+
+// drainTimeout is the default for the inventory's drain_timeout.
+const drainTimeout = 5 * time.Minute
+
+// Cordon implements Nodes.
+func (e Cluster) Cordon(ctx context.Context, node, why string) (own bool, err error) {
+	err = e.Patch(ctx, func(ctx context.Context, client *cluster.Client) (err error) {
+		own, err = client.Cordon(ctx, node, why)
+		return err
+	})
+	return own, err
+}
+
+// Uncordon implements Nodes.
+func (e Cluster) Uncordon(ctx context.Context, node, why string) error {
+	return e.Patch(ctx, func(ctx context.Context, client *cluster.Client) error { return client.Uncordon(ctx, node, why) })
+}
+
+// Drain implements Nodes.
+func (e Cluster) Drain(ctx context.Context, node string, spare time.Duration, report func(string)) error {
+	client, err := e.API(ctx)
+	if err != nil {
+		return err
+	}
+	if spare > 0 {
+		return client.DrainSparingReplicas(ctx, node, spare, report)
+	}
+	return client.Drain(ctx, node, report)
+}
+
+// Remove implements Nodes.
+func (e Cluster) Remove(ctx context.Context, node string) error {
+	return e.Patch(ctx, func(ctx context.Context, client *cluster.Client) error { return client.DeleteNode(ctx, node) })
+}
+
+// errStopped is the cause of a wait that was canceled because the run is stopping.
+var errStopped = errors.New("interrupted")
+
+// Node evicts the pods of a cordoned node and waits until they have terminated. It fails after
+// drain_timeout, or when the run is stopped.
+func Node(ctx context.Context, s *step.Session, nodes Nodes, node string, spare time.Duration, report func(string)) error {
+	limit := cmp.Or(s.Fleet.Inventory.Rollout.DrainTimeout, drainTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s (drain_timeout)", limit))
+	defer cancel()
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	defer context.AfterFunc(s.Stopping, func() { giveUp(errStopped) })()
+	report("evicting its pods")
+	return nodes.Drain(ctx, node, spare, report)
+}

@@ -1,0 +1,3 @@
+package hostapply
+
+var FirewalldReload = firewalldReload

@@ -1,0 +1,282 @@
+// Package reboot executes the steps of `kinstall reboot`.
+package reboot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/panics"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/internal/check"
+	"github.com/kinstall/kinstall/provision/internal/drain"
+	"github.com/kinstall/kinstall/provision/internal/runtimes"
+	"github.com/kinstall/kinstall/provision/internal/step"
+	"github.com/kinstall/kinstall/provision/shell"
+	"github.com/kinstall/kinstall/provision/ssh"
+)
+
+// replicaTimeout limits how long a drain spares the last ready replica of a workload. The other
+// replicas may never become ready, for example because no node has capacity.
+const replicaTimeout = 2 * time.Minute
+
+// Appliers reboots the hosts of one run.
+type Appliers struct {
+	*step.Session
+	Checks          check.Checker
+	Nodes           drain.Nodes
+	UpgradePackages func(ctx context.Context, t *step.Task, held []string) error
+}
+
+// Begin records on each host of a rolling reboot that its reboot is pending. It must succeed
+// before any host reboots. Otherwise an interrupted run could look complete.
+func (ap *Appliers) Begin(ctx context.Context) error {
+	group, ctx := panics.WithContext(ctx)
+	group.SetLimit(ap.Fleet.Options.Parallelism)
+	for _, item := range ap.Delta.Items {
+		if r, ok := item.Step.Resource.(resource.Reboot); ok && !r.Begun {
+			group.Go(func() error {
+				return recordReboot(ctx, ap.Fleet.Machines[item.Step.Host], fact.RebootRecord{Stage: fact.RebootPending, Run: r.Run})
+			})
+		}
+	}
+	return group.Wait()
+}
+
+func recordReboot(ctx context.Context, m *fleet.Machine, record fact.RebootRecord) error {
+	return m.WriteFile(ctx, fleet.FileWrite{
+		Label: "write " + fact.RebootPath, Path: fact.RebootPath, Content: record.Format(),
+		Own:       resource.Ownership{Mode: 0o600, Owner: "root", Group: "root"},
+		AnyBefore: true, // this run has held the host's lock since it read the file
+	})
+}
+
+// Reboot takes a host out of service, reboots it, and returns it to service when it is
+// healthy. Each action can be repeated, so the next run can resume after any of them.
+//
+// An interrupt takes effect only until the host records fact.RebootBegun. After that, the step
+// finishes. If the host does not become healthy, its node stays cordoned.
+func (ap *Appliers) Reboot(ctx context.Context, t *step.Task, r resource.Reboot) (fact.Record, error) {
+	if !r.Finish {
+		if err := ap.drainAndReboot(ctx, t, r); err != nil {
+			return fact.Record{}, err
+		}
+	}
+	checks := ap.Checks
+	t.Report("checking its services")
+	if _, err := checks.WaitAfterChange(ctx, *t.Step.Rollout, check.Processes{Restarted: true, Booted: true}, t.Report); err != nil {
+		return fact.Record{}, err
+	}
+	if r.Pods != nil {
+		t.Report("starting a pod")
+		if err := checks.Gate(ctx, *r.Pods, t.Report); err != nil {
+			return fact.Record{}, err
+		}
+	}
+	if err := ap.returnToService(ctx, t, r); err != nil {
+		return fact.Record{}, err
+	}
+	return fact.Record{}, recordReboot(ctx, t.Machine, fact.RebootRecord{Stage: fact.RebootDone, Run: r.Run})
+}
+
+// drainAndReboot returns when the host is back, or if it turns out to need no reboot. If it fails
+// before the host goes down, it returns the host to service.
+func (ap *Appliers) drainAndReboot(ctx context.Context, t *step.Task, r resource.Reboot) error {
+	host := t.Step.Host
+	needed, err := ap.prepareReboot(ctx, t, r)
+	switch {
+	case err != nil && ap.Stopping.Err() != nil:
+		return step.ErrInterrupted
+	case err != nil:
+		return err
+	case !needed:
+		ap.Fleet.Options.Log(host + " needs no reboot after the upgrade")
+		return nil
+	}
+	if err = ap.handOver(ctx, t, r); err == nil {
+		t.Report("rebooting")
+		if err = t.Machine.Reboot(ctx, rebootOf(r), t.Report); !errors.As(err, new(*ssh.ExitError)) {
+			return err
+		}
+	}
+	ap.warnOutOfService(t, ap.returnToService(ctx, t, r))
+	return err
+}
+
+func (ap *Appliers) warnOutOfService(t *step.Task, err error) {
+	if err != nil {
+		ap.Fleet.Options.Log(fmt.Sprintf("Warning: %s stays out of service until the next reboot or apply: %v", t.Step.Host, err))
+	}
+}
+
+// prepareReboot checks the other hosts, drains the node and upgrades the packages. It reports
+// whether the host needs the reboot. If it fails, it uncordons the node, unless an earlier run may
+// have stopped the node's services.
+func (ap *Appliers) prepareReboot(ctx context.Context, t *step.Task, r resource.Reboot) (needed bool, err error) {
+	rollout := *t.Step.Rollout
+	checkOthers := func() error {
+		t.Report("checking the other hosts")
+		if err := ap.Checks.WaitBeforeChange(ap.Stopping, rollout, t.Report); err != nil {
+			return &othersUnhealthyError{err}
+		}
+		return ap.Stopping.Err()
+	}
+	if err := checkOthers(); err != nil {
+		return false, err
+	}
+	if node := rollout.Evacuate; node != "" {
+		if _, err := ap.Nodes.Cordon(ctx, node, resource.CordonForTurn); err != nil {
+			return false, err
+		}
+		defer func() {
+			if err != nil && !r.Begun {
+				ap.warnOutOfService(t, ap.Nodes.Uncordon(ctx, node, resource.CordonForTurn))
+			}
+		}()
+		if err := drain.Node(ctx, ap.Session, ap.Nodes, node, min(ap.Fleet.Scaled(replicaTimeout), ap.Fleet.Inventory.Rollout.DrainTimeout/2), t.Report); err != nil {
+			return false, err
+		}
+	}
+	if r.Upgrade {
+		if err := ap.UpgradePackages(ctx, t, r.Held); err != nil {
+			return false, err
+		}
+	}
+	if r.IfRequired {
+		facts, _, err := t.Machine.Ask(ctx, []fact.Query{fact.RebootQuery()})
+		if err != nil {
+			return false, err
+		}
+		// If the answer is unknown, reboot: the host is drained, and may run outdated code.
+		if found, err := facts.Reboot(); err != nil || found.Required == "" && found.Unknown == "" {
+			return false, err
+		}
+	}
+	return true, checkOthers() // the drain and the upgrade can take minutes
+}
+
+// othersUnhealthyError reports that the cluster can't tolerate the reboot of a host.
+type othersUnhealthyError struct{ err error }
+
+func (e *othersUnhealthyError) Error() string {
+	return "not rebooted, because another host is unhealthy: " + e.err.Error()
+}
+
+func (e *othersUnhealthyError) Unwrap() error { return e.err }
+
+// Hint tells the user what to do.
+func (e *othersUnhealthyError) Hint() string {
+	return "`kinstall status` shows the cause. Repair that host, or reboot it first with -limit"
+}
+
+// handOver moves the API's traffic and etcd's leadership to other hosts.
+func (ap *Appliers) handOver(ctx context.Context, t *step.Task, r resource.Reboot) error {
+	host := t.Step.Host
+	if err := recordReboot(ctx, t.Machine, fact.RebootRecord{Stage: fact.RebootBegun, Run: r.Run, BootID: r.BootID}); err != nil {
+		return err
+	}
+	for _, d := range t.Step.Rollout.Drains {
+		t.Report("removing it from the load balancer on " + d.Host)
+		// An error is harmless: clients then fail over to another server, as they do in an outage.
+		_ = drain.Reconfigure(ctx, ap.Fleet, d, []byte(d.File.Content), d.Without)
+	}
+	if r.VIP.IsValid() {
+		t.Report("releasing the VIP")
+		if err := t.Machine.Script(ctx, "release the VIP", releaseVIPScript(r.VIP)); err != nil {
+			return err
+		}
+		moved := resource.Gate{Check: resource.Check{Kind: resource.CheckVirtualAddress}}
+		if err := ap.Checks.WaitBeforeChange(ctx, plan.Rollout{Before: []resource.Gate{moved}}, t.Report); err != nil {
+			return &othersUnhealthyError{err}
+		}
+	}
+	if !r.Member {
+		return nil
+	}
+	t.Report("transferring etcd's leadership")
+	ctx, cancel := ap.Fleet.WithTimeout(ctx, step.PatchTimeout)
+	defer cancel()
+	members, config, err := ap.Etcd(ctx)
+	if err != nil {
+		return err
+	}
+	return cluster.TransferLeadership(ctx, members, config, host)
+}
+
+// returnToService undoes the cordon and handOver. It also undoes those of an interrupted run.
+func (ap *Appliers) returnToService(ctx context.Context, t *step.Task, r resource.Reboot) error {
+	var errs []error
+	if r.VIP.IsValid() {
+		errs = append(errs, t.Machine.Script(ctx, "start keepalived", "systemctl start -- "+shell.Quote(plan.KeepalivedUnit)+"\n"))
+	}
+	for _, d := range t.Step.Rollout.Drains {
+		// If the file has other content, handOver has not changed it.
+		if err := drain.Reconfigure(ctx, ap.Fleet, d, d.Without, []byte(d.File.Content)); err == nil {
+			errs = append(errs, ap.recordReload(ctx, d))
+		} else if !errors.Is(err, fleet.ErrStale) {
+			errs = append(errs, err)
+		}
+	}
+	if r.Runtime != "" {
+		errs = append(errs, ap.Nodes.Uncordon(ctx, t.Step.Host, resource.CordonForTurn))
+	}
+	return errors.Join(errs...)
+}
+
+// recordReload records that a load balancer's current process has read its configuration. The state
+// file may still name the process from before that host's reboot. A plan would then report drift,
+// because the configuration is newer than the process.
+func (ap *Appliers) recordReload(ctx context.Context, d plan.Drain) error {
+	m, unit := ap.Fleet.Machines[d.Host], resource.Unit{Name: d.Unit}
+	process := resource.Process{Host: d.Host, Unit: d.Unit}
+	now, err := ap.Checks.Processes(ctx, plan.Rollout{After: []resource.Check{{Kind: resource.CheckProcess, Host: d.Host, Process: process}}})
+	record, known := m.State.Record(unit.ID())
+	if err != nil || !known || now.Identity[process] == "" {
+		return err
+	}
+	record.Started = now.Identity[process]
+	m.State.Put(unit.ID(), record)
+	return m.Flush(ctx)
+}
+
+// releaseVIPScript returns a script that stops keepalived, so that another host takes the VIP.
+//
+// Open connections break when the VIP moves. The script therefore drops new connections for a
+// second first, which lets short requests finish. Clients repeat a dropped SYN, and then reach the
+// new host. A host without nft and iptables skips this part.
+func releaseVIPScript(vip netip.Addr) string {
+	family, iptables := "ip", "iptables"
+	if vip.Is6() {
+		family, iptables = "ip6", "ip6tables"
+	}
+	return fmt.Sprintf(`rule() { %[3]s -w "$1" INPUT -d %[1]s -p tcp --syn -j DROP; }
+if [ -n "$(ip -o addr show to %[1]s)" ]; then
+	trap '{ nft delete table inet kinstall-reboot || rule -D || true; } 2>/dev/null' EXIT
+	{
+		nft 'add table inet kinstall-reboot; add chain inet kinstall-reboot input { type filter hook input priority -10; }; add rule inet kinstall-reboot input %[2]s daddr %[1]s tcp flags & (syn | ack) == syn drop' ||
+			rule -I || true
+	} 2>/dev/null
+	sleep 1
+fi
+systemctl stop -- %[4]s
+`, vip, family, iptables, shell.Quote(plan.KeepalivedUnit))
+}
+
+// rebootOf returns how to reboot a host. A node's containers are stopped first, because systemd
+// would stop them only after the network is down. An API server can then finish its requests.
+func rebootOf(r resource.Reboot) fleet.Reboot {
+	reboot := fleet.Reboot{BootID: r.BootID, Timeout: r.Timeout}
+	if r.Runtime == "" {
+		return reboot
+	}
+	runtime := runtimes.Of(r.Runtime) // if it hangs, it must not delay the reboot that would fix it
+	reboot.Stop = "systemctl stop -- " + shell.Quote(plan.KubeletUnit) + "\n" + runtime.LimitCommands() + runtime.StopPods()
+	reboot.Restart = "systemctl start -- " + shell.Quote(plan.KubeletUnit) + "\n"
+	return reboot
+}

@@ -1,0 +1,145 @@
+package runtimes
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/provision/shell"
+)
+
+type containerd struct{}
+
+// ctr is the prefix of the commands that manage the kubelet's images.
+const ctr = "ctr -n k8s.io images "
+
+const snapshotRoot = `ctr plugins ls -d id==overlayfs | sed -n 's/^[[:space:]]*root[[:space:]]*//p'`
+
+func (containerd) Kind() string { return inventory.RuntimeContainerd }
+func (containerd) Unit() string { return "containerd.service" }
+
+// Check also verifies that the CRI plugin, which the kubelet uses, has started.
+func (containerd) Check() string {
+	return `timeout $((10 * ${timeout_factor:-1})) ctr version >/dev/null
+state=$(timeout $((10 * ${timeout_factor:-1})) ctr plugins ls | awk '$2 == "cri" || ($1 == "io.containerd.grpc.v1" && $2 == "cri") { print $NF }')
+case "$state" in
+*error*) echo "containerd's CRI plugin failed to start: $state" >&2; exit 1 ;;
+esac
+`
+}
+
+// Adopt inspects the images that have the wanted name, the name in the archive, or the image ID as
+// their name. The CRI plugin gives that third name to every image.
+func (containerd) Adopt(name, archived string, digests []string) string {
+	return fmt.Sprintf(`content() { ctr -n k8s.io content get "$1" 2>/dev/null || true; }
+identifies() { grep -q -F -e %[1]s; }
+same() { # MEDIA_TYPE DIGEST
+	if { echo "$2"; content "$2"; } | identifies; then return; fi
+	case $1 in *index* | *list*) ;; *) return 1 ;; esac
+	# A pulled image has an index, with one manifest for each platform.
+	for manifest in $(content "$2" | grep -o 'sha256:[0-9a-f]*'); do
+		if content "$manifest" | identifies; then return; fi
+	done
+	return 1
+}
+complete=$(%[2]scheck | awk '$4 == "complete" && $NF == "true" { print $1, $2, $3 }')
+for name in %[3]s; do
+	found=$(printf '%%s\n' "$complete" | awk -v name="$name" '$1 == name { print $2, $3 }')
+	if [ -n "$found" ] && same $found; then
+		if [ "$name" != %[4]s ]; then %[2]stag --force "$name" %[4]s >/dev/null; fi
+		%[5]s		echo "${found#* }"
+		break
+	fi
+done
+`, shell.Quote(strings.Join(digests, "\n")), ctr, shell.Join(name, archived, digests[0]), shell.Quote(name), pin(name))
+}
+
+// Import uses --sync-fs where it exists, since containerd 2.1. It flushes before a layer is recorded.
+func (containerd) Import(name string, archived []string) string {
+	script := `case $(ctr images import --help) in
+*--sync-fs*) ` + ctr + `import --local --sync-fs "$upload" >/dev/null ;;
+*)
+	` + ctr + `import --local "$upload" >/dev/null
+	sync -f -- "$(` + snapshotRoot + `)"
+	;;
+esac
+`
+	if !slices.Contains(archived, name) {
+		script += ctr + "tag --force " + shell.Join(archived[0], name) + " >/dev/null\n"
+	}
+	return script + pin(name) + ctr + "ls | awk -v name=" + shell.Quote(name) + " '$1 == name { print $3 }'\n"
+}
+
+// pin returns a script that protects an image from the kubelet's garbage collection. A host without
+// access to a registry could not pull a deleted image again.
+func pin(name string) string {
+	return ctr + "label " + shell.Quote(name) + " io.cri-containerd.pinned=pinned >/dev/null\n"
+}
+
+// removeBrokenSnapshots is a script that repairs images whose unpacked layers are missing on disk.
+// It removes each containerd snapshot (an unpacked layer) whose own directory or whose parent's
+// directory is missing. containerd then unpacks the layer again from the compressed copy in its
+// content store. This also repairs images that kinstall did not import. The script keeps intact
+// snapshots and stops no container.
+const removeBrokenSnapshots = `snapshots() { ctr -n k8s.io snapshots --snapshotter overlayfs "$@"; }
+root=$(` + snapshotRoot + `)
+if [ -z "$root" ]; then echo "containerd does not report the directory of its snapshots" >&2; exit 1; fi
+[ -d "$root/snapshots" ] || install -d -m 700 "$root/snapshots"
+listed=$(snapshots ls)
+broken=
+for entry in $(printf '%s\n' "$listed" | awk 'NR > 1 { print $NF "/" $1 }'); do
+	key=${entry#*/}
+	if [ "${entry%%/*}" = Committed ]; then
+		# Only a view of a committed snapshot shows its directories.
+		snapshots rm kinstall-view 2>/dev/null || true
+		mounts=$(snapshots view --target / kinstall-view "$key" 2>&1) || true
+	else
+		mounts=$(snapshots mounts / "$key" 2>&1) || true
+	fi
+	for directory in $(printf '%s\n' "$mounts" | tr ' ,:=' '[\n*]' | grep -F "$root/snapshots/" || true); do
+		if [ ! -d "$directory" ]; then
+			broken="$broken $key"
+			break
+		fi
+	done
+done
+snapshots rm kinstall-view 2>/dev/null || true
+# A snapshot can only be removed after its children.
+while [ -n "$broken" ]; do
+	left=
+	for key in $broken; do snapshots rm "$key" 2>/dev/null || left="$left $key"; done
+	if [ "$left" = "$broken" ]; then break; fi
+	broken=$left
+done
+`
+
+func (containerd) RepairLayers() string { return removeBrokenSnapshots }
+
+func (containerd) RemoveImage(name string) string {
+	return ctr + "remove " + shell.Quote(name) + " >/dev/null\n"
+}
+
+func (containerd) StopPods() string {
+	return `running() { ctr -n k8s.io tasks ls | awk '$3 == "RUNNING" { print $1 }'; }
+for signal in TERM KILL; do
+	for task in $(running); do ctr -n k8s.io tasks kill --signal $signal "$task" >/dev/null 2>&1 || true; done
+	waited=0
+	while [ -n "$(running)" ] && [ "$waited" -lt 60 ]; do sleep 0.5; waited=$((waited+1)); done
+done
+left=$(running)
+`
+}
+
+func (containerd) RemoveContainers(all bool) string {
+	return fmt.Sprintf(`for space in $(ctr namespaces ls -q); do
+	case $space in k8s.io) ;; *) %t || continue ;; esac
+	for task in $(ctr -n "$space" tasks ls -q); do ctr -n "$space" tasks delete --force "$task" >/dev/null 2>&1 || true; done
+	for container in $(ctr -n "$space" containers ls -q); do ctr -n "$space" containers delete "$container" >/dev/null 2>&1 || true; done
+done
+`, all)
+}
+
+func (containerd) LimitCommands() string {
+	return `ctr() { timeout $((10 * ${timeout_factor:-1})) ctr "$@"; }` + "\n"
+}

@@ -1,0 +1,196 @@
+package software
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/kinstall/kinstall/plan/distribution"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/batch"
+	"github.com/kinstall/kinstall/provision/internal/step"
+	"github.com/kinstall/kinstall/provision/packages"
+	"github.com/kinstall/kinstall/provision/ssh"
+)
+
+// packageManager serializes the calls to a host's apt or dnf.
+type packageManager struct {
+	busy       sync.Mutex
+	repository string // path on the host of the package repository from the air-gapped bundle, or ""; guarded by busy
+}
+
+// wantedPackage is a package that one step needs. The packages of several steps are installed in
+// one apt or dnf call, and err receives the result for this package.
+type wantedPackage struct {
+	resource.Package
+	task *step.Task
+	err  error
+}
+
+func (p *wantedPackage) names() []string { return p.Names(p.task.Facts) }
+
+// installation is the list of packages for one apt or dnf call. Several steps share one call,
+// because each call takes seconds regardless of the number of packages.
+type installation []*wantedPackage
+
+func (ap *Appliers) managerOf(host string) *packageManager {
+	stored, _ := ap.managers.LoadOrStore(host, &packageManager{})
+	return stored.(*packageManager)
+}
+
+// Package installs a package, together with the other packages of its batch.
+func (ap *Appliers) Package(ctx context.Context, t *step.Task, p resource.Package) (fact.Record, error) {
+	wanted := &wantedPackage{Package: p, task: t}
+	err := batch.Together(ctx, wanted, ap.install)
+	return t.Change.Record, cmp.Or(err, wanted.err)
+}
+
+// install installs the packages. For each package that fails, it sets the package's err field.
+func (ap *Appliers) install(ctx context.Context, wanted []*wantedPackage) error {
+	m := ap.managerOf(wanted[0].task.Step.Host)
+	m.busy.Lock()
+	defer m.busy.Unlock()
+	err := ap.runInstallation(ctx, wanted)
+	exit, ended := errors.AsType[*ssh.ExitError](err)
+	if !ended {
+		return err
+	}
+	for _, p := range wanted {
+		for _, name := range p.names() {
+			p.err = cmp.Or(p.err, packages.Explain(name, p.task.Label, exit))
+		}
+		if m.repository != "" {
+			packages.BlameBundle(p.err)
+		}
+	}
+	return nil
+}
+
+// runInstallation runs one call of the package manager.
+func (ap *Appliers) runInstallation(ctx context.Context, i installation) error {
+	t := i[0].task
+	var names, links []string
+	for _, p := range i {
+		names = append(names, p.names()...)
+		if p.Disables != "" {
+			links = append(links, p.Disables)
+		}
+	}
+	script := packages.APTScript(names, links, ap.servicesNotToStart(t))
+	if ap.usesDNF(t.Step.Host) {
+		script = packages.DNFScript(names)
+	}
+	script, err := ap.fromBundle(ctx, t, script)
+	if err != nil {
+		return err
+	}
+	return i.runScript(ctx, script)
+}
+
+// runScript runs a script of package packages, and repeats it if the package manager was locked.
+func (i installation) runScript(ctx context.Context, script string) error {
+	t := i[0].task
+	for {
+		err := t.Machine.Script(ctx, t.Label, script)
+		var exit *ssh.ExitError
+		if !errors.As(err, &exit) || exit.ExitCode != packages.ExitBusy {
+			return err
+		}
+		if err := i.awaitLocks(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// lockPollInterval is the polling interval for the package manager's locks.
+const lockPollInterval = time.Second
+
+// awaitLocks waits until no process holds a package manager lock.
+func (i installation) awaitLocks(ctx context.Context) error {
+	machine, label := i[0].task.Machine, i[0].task.Label
+	holder := "another package manager process"
+	for begin := time.Now(); ; {
+		found, err := machine.Look(ctx, label, packages.LockHolder)
+		if found = strings.TrimSpace(found); found != "" {
+			holder = found
+		}
+		for _, p := range i {
+			p.task.Report("waiting for " + holder)
+		}
+		select {
+		case <-time.After(lockPollInterval):
+		case <-ctx.Done():
+			return &busyError{holder: holder, after: time.Since(begin), err: context.Cause(ctx)}
+		}
+		if found == "" || err != nil {
+			return err
+		}
+	}
+}
+
+// servicesNotToStart returns the services that must not start when their package is installed. A
+// later step starts them after they are configured. A service that is already running is not
+// included, so its package may restart it.
+func (ap *Appliers) servicesNotToStart(t *step.Task) []string {
+	var units []string
+	for _, item := range ap.Delta.Items {
+		unit, ok := item.Step.Resource.(resource.Unit)
+		if !ok || item.Step.Host != t.Step.Host {
+			continue
+		}
+		packaged := slices.ContainsFunc(unit.Inputs, func(i resource.Input) bool { return i.ID().Kind() == resource.KindPackage })
+		if found, err := ap.Facts(item.Step.Host).Unit(unit.Name); packaged && (err != nil || !found.Running()) {
+			units = append(units, unit.Name)
+		}
+		units = append(units, unit.Idle...)
+	}
+	return units
+}
+
+// busyError reports that the package manager was locked until the step timed out.
+type busyError struct {
+	holder string
+	after  time.Duration
+	err    error
+}
+
+func (e *busyError) Error() string {
+	return fmt.Sprintf("the package manager was locked for %s by %s", e.after.Round(time.Second), e.holder)
+}
+
+func (e *busyError) Unwrap() error { return e.err }
+
+// Hint tells the user what to do.
+func (e *busyError) Hint() string {
+	return "apply again when that process has finished, or increase -step-timeout; if the process hangs, stop it on the host"
+}
+
+// UpgradePackages upgrades all packages of a host, except the held ones.
+func (ap *Appliers) UpgradePackages(ctx context.Context, t *step.Task, held []string) error {
+	const label = "upgrade packages"
+	script := packages.APTUpgradeScript(held)
+	if ap.usesDNF(t.Step.Host) {
+		script = packages.DNFUpgradeScript(held)
+	}
+	t.Report("upgrading packages")
+	ctx, cancel := ssh.WithTimeout(ctx, t.Step.Host, label, ap.Fleet.Options.Deadlines.OfStep(resource.KindPackage))
+	defer cancel()
+	err := installation{{task: t}}.runScript(ctx, script)
+	if exit, ok := errors.AsType[*ssh.ExitError](err); ok {
+		return packages.ExplainUpgrade(label, exit)
+	}
+	return err
+}
+
+// usesDNF reports whether a host uses dnf.
+func (ap *Appliers) usesDNF(host string) bool {
+	facts := ap.Facts(host)
+	release, _ := distribution.Of(&facts.Host)
+	return release.Installs(distribution.DNF)
+}
