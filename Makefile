@@ -168,7 +168,7 @@ test-import: export KINSTALL_TESTS = import
 test-import: build ## import clusters that kubeadm installed, then take over, grow, upgrade and roll them back (30 minutes)
 	$(E2E) -run '^TestImport' ./e2e
 	@# These tests need the kubeadm binaries that the tests above have built.
-	$(E2E) ./internal/kubeadm/...
+	$(E2E) ./cmd/internal/kubeadm/...
 
 .PHONY: test-conformance
 test-conformance: export KINSTALL_TESTS = conformance

@@ -14,6 +14,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/internal/reset"
 	"github.com/kinstall/kinstall/provision/internal/step"
+	"github.com/kinstall/kinstall/provision/packages"
 )
 
 // The method contents returns the mode and content of a host's files and directories, by path. It
@@ -277,7 +278,7 @@ esac`)
 	}
 
 	list = append(list, fact.Original{Kind: fact.OriginalUser, Name: "etcd", Value: fact.OriginalAbsent})
-	if err := f.Machines["huashan"].Script(t.Context(), "reset", reset.Script(list, "uninstall")); err != nil {
+	if err := f.Machines["huashan"].Script(t.Context(), "reset", reset.Script(list, packages.For(&fact.Host{OS: "debian"}).Uninstall())); err != nil {
 		t.Fatal(err)
 	}
 	want := `useradd etcd
@@ -327,7 +328,7 @@ esac`)
 		t.Fatal(err)
 	}
 	list := fact.ParseOriginals([]byte(h.read(t, h.path(fact.OriginalsPath))))
-	if err := f.Machines["huashan"].Script(t.Context(), "reset", reset.Script(list, "uninstall_rpms")); err != nil {
+	if err := f.Machines["huashan"].Script(t.Context(), "reset", reset.Script(list, packages.For(&fact.Host{OS: "rhel"}).Uninstall())); err != nil {
 		t.Fatal(err)
 	}
 	want := "dnf -q -C mark remove socat\ndnf -q -y -C --setopt=clean_requirements_on_remove=False remove libwrap socat\n"

@@ -19,9 +19,9 @@ import (
 	"github.com/mitchellh/go-wordwrap"
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/kubeadm/convert"
+	"github.com/kinstall/kinstall/cmd/internal/kubeadm/discover"
 	"github.com/kinstall/kinstall/internal/english"
-	"github.com/kinstall/kinstall/internal/kubeadm/convert"
-	"github.com/kinstall/kinstall/internal/kubeadm/discover"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/provision/fleet"

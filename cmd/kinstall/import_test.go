@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kinstall/kinstall/internal/kubeadm/convert"
+	"github.com/kinstall/kinstall/cmd/internal/kubeadm/convert"
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 

@@ -14,7 +14,6 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
-	"github.com/kinstall/kinstall/internal/helm"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -45,8 +44,8 @@ type backend struct {
 // The type "prepared" holds a compiled plan and the function that connects to its hosts.
 type prepared struct {
 	plan    *plan.Plan
-	sources []saved.Source         // the plan's inputs other than the inventory files
-	charts  map[string]*helm.Chart // keyed by add-on name
+	sources []saved.Source          // the plan's inputs other than the inventory files
+	charts  map[string]*addon.Chart // keyed by add-on name
 	connect connector
 	keys    archive.Keys // the keys in the pki directory, which a backup is checked against
 }
@@ -90,7 +89,7 @@ func check(ctx context.Context, inv *inventory.Inventory, files map[string]*hcl.
 	contents := map[string][]byte{}
 	secrets := plan.PolicyFiles(inv)
 	for _, path := range slices.Sorted(slices.Values(plan.OperatorFiles(inv))) {
-		content, err := readOperatorFile(ctx, inv, path, map[string]*helm.Chart{})
+		content, err := readOperatorFile(ctx, inv, path, map[string]*addon.Chart{})
 		if refused, ok := errors.AsType[*hcl.Diagnostic](err); ok {
 			diags = append(diags, refused)
 			continue
@@ -127,7 +126,7 @@ func renderCharts(ctx context.Context, inv *inventory.Inventory) hcl.Diagnostics
 
 // readOperatorFile returns the content of a file that plan.OperatorFiles lists. If the file is a
 // chart, it adds the chart to the given map, and returns the digests of the chart and its values.
-func readOperatorFile(ctx context.Context, inv *inventory.Inventory, path string, charts map[string]*helm.Chart) ([]byte, error) {
+func readOperatorFile(ctx context.Context, inv *inventory.Inventory, path string, charts map[string]*addon.Chart) ([]byte, error) {
 	for _, a := range inv.Addons {
 		if slices.Contains(a.Manifests, path) {
 			return addon.Read(ctx, a, path, inv.Cluster.Version, addon.FetchFrom(inv))
@@ -163,7 +162,7 @@ func prepare(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock
 	if err != nil {
 		return nil, nil, err
 	}
-	files, charts := map[string][]byte{}, map[string]*helm.Chart{}
+	files, charts := map[string][]byte{}, map[string]*addon.Chart{}
 	for _, path := range plan.OperatorFiles(inv) {
 		if files[path], err = readOperatorFile(ctx, inv, path, charts); err != nil {
 			return nil, nil, fmt.Errorf("can't read a file that the inventory references: %w", err)

@@ -6,6 +6,7 @@
 package distribution
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,6 +27,14 @@ const (
 type Family struct {
 	Name    string
 	Manager Manager
+	// Install is the command with which users install a package.
+	Install string
+	// EnablesDefaults is true if packages enable their default configuration when they are installed.
+	EnablesDefaults bool
+	// SharesPackages is true if all minor versions of a release use the same packages.
+	SharesPackages bool
+	// NewerIPTables tells users how to get an iptables that can read kube-router's rules.
+	NewerIPTables string
 	// Firewall and Confinement name the default firewall and security module. Only the reference
 	// documentation uses them.
 	Firewall, Confinement string
@@ -101,7 +110,7 @@ func Of(host *fact.Host) (Release, bool) {
 // "debian-12-amd64" or "rocky-9-arm64". Hosts with the same name can use the same packages.
 func System(host *fact.Host, architecture string) string {
 	version := host.OSVersion
-	if r, _ := Of(host); r.Installs(DNF) {
+	if r, _ := Of(host); r.Like().SharesPackages {
 		version, _, _ = strings.Cut(version, ".")
 	}
 	return host.OS + "-" + version + "-" + architecture
@@ -146,6 +155,9 @@ func (r Release) Packages(name string) []string {
 	}
 	return []string{name}
 }
+
+// Like returns the release's family, or Debian's for an unknown distribution.
+func (r Release) Like() *Family { return cmp.Or(r.Family, debian) }
 
 // Installs reports whether the release uses the given package manager. It returns false
 // for an unknown distribution.

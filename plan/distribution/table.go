@@ -4,8 +4,15 @@ package distribution
 const RedHat = "RHEL"
 
 var (
-	debian = &Family{Name: "Debian", Manager: APT, Firewall: "none", Confinement: "AppArmor"}
-	redHat = &Family{Name: RedHat, Manager: DNF, Firewall: "firewalld", Confinement: "SELinux"}
+	debian = &Family{
+		Name: "Debian", Manager: APT, Install: "apt-get install", EnablesDefaults: true, Firewall: "none", Confinement: "AppArmor",
+		NewerIPTables: "upgrade the distribution, or switch to the legacy backend and reboot:\n" +
+			"apt-get install iptables && for p in iptables ip6tables; do update-alternatives --set $p /usr/sbin/$p-legacy; done",
+	}
+	redHat = &Family{
+		Name: RedHat, Manager: DNF, Install: "dnf install", SharesPackages: true, Firewall: "firewalld", Confinement: "SELinux",
+		NewerIPTables: "upgrade iptables:\ndnf upgrade iptables-nft",
+	}
 )
 
 // madeFromRHEL is the display name of the RHEL releases in the table below. It lists RHEL and its

@@ -45,7 +45,7 @@ func (p Package) Diff(facts fact.Set) (Change, error) {
 		if names := p.Names(facts); !slices.Equal(names, []string{p.Name}) {
 			change.Fields = append(change.Fields, Field{Name: "installs", After: strings.Join(names, ", ")})
 		}
-		if release, _ := distribution.Of(&facts.Host); p.Disables != "" && !release.Installs(distribution.DNF) {
+		if release, _ := distribution.Of(&facts.Host); p.Disables != "" && release.Like().EnablesDefaults {
 			change.Fields = append(change.Fields, Field{Name: p.Disables, Before: "enabled by the package", After: "disabled"})
 		}
 		change.compareRecord(facts, p.ID(), "installed")

@@ -19,10 +19,10 @@ import (
 	"sigs.k8s.io/kustomize/api/krusty"
 	"sigs.k8s.io/kustomize/kyaml/filesys"
 
-	"github.com/kinstall/kinstall/internal/helm"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/provision/chart"
+	"github.com/kinstall/kinstall/provision/internal/helm"
 	"github.com/kinstall/kinstall/provision/release"
 )
 
@@ -78,6 +78,9 @@ func verified(ctx context.Context, a *inventory.Addon, source string, fetch Fetc
 	}
 	return path, err
 }
+
+// Chart is a Helm chart with its values.
+type Chart = helm.Chart
 
 // LoadChart reads an add-on's chart and values. A mistake in the user's input is an
 // *hcl.Diagnostic. Any other error means that a file is unavailable.

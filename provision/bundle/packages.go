@@ -17,6 +17,7 @@ import (
 	"github.com/kinstall/kinstall/plan/distribution"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/provision/packages"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
@@ -59,16 +60,16 @@ func Open(ctx context.Context, command string) (*Machine, error) {
 // Download builds a repository of the packages and all their dependencies, and writes it as a tar
 // archive. The output is reproducible. Pass the Debian names of the packages: Download translates
 // them for the machine's distribution.
-func (m *Machine) Download(ctx context.Context, packages []string, archive io.Writer) error {
+func (m *Machine) Download(ctx context.Context, wanted []string, archive io.Writer) error {
 	var names []string
-	for _, name := range packages {
+	for _, name := range wanted {
 		names = append(names, m.release.Packages(name)...)
 	}
 	// Leave out kernel packages. They must match the kernel that each host runs, which is not known
 	// here.
 	names = slices.DeleteFunc(names, func(name string) bool { return strings.HasPrefix(name, "kernel-") })
 	slices.Sort(names)
-	return m.run(ctx, fmt.Sprintf("%srepository %s %s </dev/null", packagesScript, m.release.Family.Manager, shell.Join(slices.Compact(names)...)), archive)
+	return m.run(ctx, fmt.Sprintf("%s%srepository %s </dev/null", packagesScript, packages.Of(m.release).Download(), shell.Join(slices.Compact(names)...)), archive)
 }
 
 // lastLines is the number of output lines shown after a failure.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
-	"github.com/kinstall/kinstall/internal/helm"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/provision/internal/helm"
 )
 
 // Load reads an add-on's chart from a local path. Its errors are *hcl.Diagnostic.

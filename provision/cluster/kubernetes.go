@@ -21,7 +21,7 @@ import (
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
 
-	"github.com/kinstall/kinstall/internal/helm"
+	"github.com/kinstall/kinstall/provision/internal/helm"
 )
 
 // FieldManager is kinstall's field manager name for server-side apply.

@@ -18,10 +18,10 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 	"sigs.k8s.io/yaml"
 
-	"github.com/kinstall/kinstall/internal/helm"
 	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/internal/helm"
 )
 
 // comparison holds a live object and the result of a dry-run apply to it.

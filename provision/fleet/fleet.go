@@ -16,10 +16,10 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/kinstall/kinstall/internal/helm"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/internal/helm"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 

@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kinstall/kinstall/internal/helm"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/provision/addon"
 	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/internal/helm"
 )
 
 // parallelReleases limits how many Helm releases are compared concurrently. Comparing a large chart

@@ -1,12 +1,57 @@
 package packages
 
 import (
+	_ "embed"
 	"fmt"
 	"regexp"
 	"strings"
 
 	"github.com/kinstall/kinstall/provision/shell"
 )
+
+type apt struct{}
+
+//go:embed apt_download.sh
+var aptDownload string
+
+func (apt) Install(names, disabled, heldBack []string) string {
+	return APTScript(names, disabled, heldBack)
+}
+func (apt) Upgrade(held []string) string        { return APTUpgradeScript(held) }
+func (apt) OnlyFromBundle() string              { return OnlyForAPT }
+func (apt) Download() string                    { return aptDownload }
+func (apt) failures() ([]cause, *regexp.Regexp) { return aptCauses, unreadableSource }
+
+func (apt) List() string {
+	return `packages() { dpkg-query -W -f '${db:Status-Status} ${Package}\n' | sed -n 's/^installed //p'; }` + "\n"
+}
+
+func (apt) Uninstall() string {
+	return `uninstall() {
+	export DEBIAN_FRONTEND=noninteractive
+	there=$(dpkg-query -W -f '${db:Status-Status} ${Package}\n' -- "$@" 2>/dev/null | sed -n 's/^installed //p')
+	if [ -n "$there" ]; then apt-mark auto $there >/dev/null; fi
+	apt-get -s autoremove | sed -n 's/^Remv \([^ :]*\).*/\1/p' | grep -v -x -F -f "$originals/packages" >"$originals/gone" || true
+	if [ -s "$originals/gone" ]; then
+		apt-get -q -y -o DPkg::Lock::Timeout=300 purge $(cat "$originals/gone") >&2 </dev/null
+	fi
+}
+`
+}
+
+// Query accepts the exit status 1, which dpkg-query has if a package is unknown.
+func (apt) Query() (label, script string) {
+	return "packages", `out= status=0
+if has dpkg-query; then
+	out=$(dpkg-query -W -f '${Package} ${db:Status-Status} ${Version}\n' -- $packages 2>/dev/null) || status=$?
+fi
+if [ "$status" -le 1 ]; then
+	answer packages ok "$out"
+else
+	answer packages failed "dpkg-query: exit status $status: $(dpkg-query -W -f '' -- $packages 2>&1)"
+fi
+`
+}
 
 // APTScript returns a script that installs packages with apt. The packages are prevented from
 // starting the systemd units listed in the last argument.

@@ -1,6 +1,7 @@
 package packages
 
 import (
+	_ "embed"
 	"fmt"
 	"regexp"
 
@@ -10,6 +11,49 @@ import (
 // relabeledPaths lists the paths that must be relabeled after the SELinux container policy package
 // is installed.
 var relabeledPaths = []string{"/usr/local/bin", "/opt/cni", "/etc/containerd", "/etc/docker", "/etc/kubernetes"}
+
+type dnf struct{}
+
+//go:embed dnf_download.sh
+var dnfDownload string
+
+func (dnf) Install(names, _, _ []string) string { return DNFScript(names) }
+func (dnf) Upgrade(held []string) string        { return DNFUpgradeScript(held) }
+func (dnf) OnlyFromBundle() string              { return OnlyForDNF }
+func (dnf) Download() string                    { return dnfDownload }
+func (dnf) failures() ([]cause, *regexp.Regexp) { return dnfCauses, unreadableRepository }
+
+func (dnf) List() string {
+	return `packages() { rpm -qa --qf '%{NAME}\n'; }` + "\n"
+}
+
+func (dnf) Uninstall() string {
+	return `uninstall() { # uses dnf's cached metadata
+	there=$(rpm -q --qf '%{NAME}\n' "$@" | grep -v ' ') || return 0
+	dnf -q -C mark remove $there >/dev/null
+	dnf -q -C repoquery --unneeded --qf '%{name}' | sort -u | grep -v -x -F -f "$originals/packages" >"$originals/gone" || true
+	if [ -s "$originals/gone" ]; then
+		dnf -q -y -C --setopt=clean_requirements_on_remove=False remove $(cat "$originals/gone") >&2 </dev/null
+	fi
+}
+`
+}
+
+// Query checks the output for errors, because rpm also reports packages as not installed when it
+// can't read its database. It queries kernel packages for the version of the running kernel.
+func (dnf) Query() (label, script string) {
+	return "rpms", `out=
+if has rpm; then
+	set --
+	for name in $packages; do case $name in kernel-*) set -- "$@" "$name-$(uname -r)" ;; *) set -- "$@" "$name" ;; esac; done
+	out=$(rpm -q --qf '%{NAME} installed %{VERSION}-%{RELEASE}\n' "$@" 2>&1)
+fi
+case $out in
+*error:*) answer rpms failed "rpm: $out" ;;
+*) answer rpms ok "$(printf '%s\n' "$out" | sed -n '/^[^ ]* installed [^ ]*$/p')" ;;
+esac
+`
+}
 
 // DNFScript returns a script that installs packages with dnf. dnf starts no services and removes no
 // conflicting packages. The script succeeds if the packages are installed in the end, even if dnf

@@ -1,4 +1,4 @@
-// Package packages contains the installation scripts for apt and dnf, and explains their errors.
+// Package packages has the scripts of each package manager, and explains their errors.
 package packages
 
 import (
@@ -32,7 +32,7 @@ const (
 	sourcesMark = "kinstall: sources"
 )
 
-// The type cause is a known package manager failure. In its text and hint, "$1" and "$2" are
+// cause is a known package manager failure. In its text and hint, "$1" and "$2" are
 // replaced by the groups that the pattern captures.
 type cause struct {
 	pattern    *regexp.Regexp
@@ -53,7 +53,12 @@ func Explain(name, label string, exit *ssh.ExitError) error {
 		return nil
 	}
 	said, _, _ = strings.Cut(said, packageMark)
-	for _, cause := range slices.Concat(aptCauses, dnfCauses) {
+	var causes []cause
+	for _, m := range All() {
+		own, _ := m.failures()
+		causes = append(causes, own...)
+	}
+	for _, cause := range causes {
 		found := cause.pattern.FindStringSubmatch(said)
 		if found == nil {
 			continue
@@ -78,7 +83,12 @@ func Explain(name, label string, exit *ssh.ExitError) error {
 // for dnf, ENTRY is "[NAME]".
 func unreadableSources(lists, sources string) string {
 	var dead []string
-	for _, found := range append(unreadableSource.FindAllStringSubmatch(lists, -1), unreadableRepository.FindAllStringSubmatch(lists, -1)...) {
+	var matches [][]string
+	for _, m := range All() {
+		_, unreadable := m.failures()
+		matches = append(matches, unreadable.FindAllStringSubmatch(lists, -1)...)
+	}
+	for _, found := range matches {
 		source, file := strings.TrimSuffix(found[1], "/"), "the package manager's sources"
 		for line := range strings.Lines(sources) {
 			path, entry, _ := strings.Cut(line, ":")

@@ -17,6 +17,7 @@ import (
 	"github.com/kinstall/kinstall/plan/clean"
 	"github.com/kinstall/kinstall/plan/distribution"
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/provision/packages"
 )
 
 // An AnswerError reports that a host could not answer one query.
@@ -406,11 +407,11 @@ func parseSwitch(text []byte) (any, error) {
 // counts as installed only if all of them are installed.
 func (p *parser) packages(set fact.Set, queries []fact.Query, host *fact.Host) {
 	release, _ := distribution.Of(host)
-	label := "packages"
-	if release.Installs(distribution.DNF) {
-		label = "rpms"
+	for _, m := range packages.All() {
+		label, _ := m.Query()
+		p.used[label] = true
 	}
-	p.used["packages"], p.used["rpms"] = true, true
+	label, _ := packages.Of(release).Query()
 	text, ok := p.take("packages", label)
 	if !ok {
 		return

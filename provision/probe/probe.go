@@ -33,14 +33,27 @@ import (
 	"github.com/kinstall/kinstall/plan/distribution"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/packages"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
 // Functions holds the shell functions with which every probe script starts. It is separate so that
 // all hosts share one copy.
-//
+var Functions = functions + askPackages()
+
 //go:embed probe.sh
-var Functions string
+var functions string
+
+// askPackages defines the shell function that queries every package manager. The host's
+// distribution determines which answer is used.
+func askPackages() string {
+	var all string
+	for _, m := range packages.All() {
+		_, script := m.Query()
+		all += script
+	}
+	return "ask_packages() {\n" + all + "}\n"
+}
 
 // MaxOutput limits a host's total probe output, in bytes. Most of the output is the content of
 // files that differ from the desired state. The script sends at most 1 MiB of such content, so it

@@ -723,44 +723,6 @@ ask_denials() {
 
 denied() { tr -d '\000' | grep -e 'avc: *denied' -e 'apparmor="DENIED"' | tail -c 262144; }
 
-# ask_packages queries every installed package manager. The host's distribution
-# determines which answer is used. dpkg-query exits with 1 if a package is unknown.
-ask_packages() {
-	if [ -z "$packages" ]; then return; fi
-	ask_rpms
-	if ! has dpkg-query; then
-		answer packages ok ''
-		return
-	fi
-	out=$(dpkg-query -W -f '${Package} ${db:Status-Status} ${Version}\n' -- $packages 2>/dev/null)
-	status=$?
-	if [ "$status" -le 1 ]; then
-		answer packages ok "$out"
-	else
-		answer packages failed "dpkg-query: exit status $status: $(dpkg-query -W -f '' -- $packages 2>&1)"
-	fi
-}
-
-# ask_rpms checks the output for errors, because rpm also reports packages as not
-# installed when it can't read its database. Kernel packages are queried for the version
-# of the running kernel.
-ask_rpms() {
-	if ! has rpm; then
-		answer rpms ok ''
-		return
-	fi
-	set --
-	for name in $packages; do
-		case $name in kernel-*) name=$name-$(uname -r) ;; esac
-		set -- "$@" "$name"
-	done
-	out=$(rpm -q --qf '%{NAME} installed %{VERSION}-%{RELEASE}\n' "$@" 2>&1)
-	case $out in
-	*error:*) answer rpms failed "rpm: $out" ;;
-	*) answer rpms ok "$(printf '%s\n' "$out" | sed -n '/^[^ ]* installed [^ ]*$/p')" ;;
-	esac
-}
-
 # route_table INDEX METRIC WANTED ROUTE... hashes the host's routes with that metric
 # together with the given routes. If the digest is not WANTED, it answers with the
 # host's routes. A host without IPv6 is treated as having no IPv6 routes.
@@ -1160,7 +1122,7 @@ main() {
 	ask_units
 	ask_pods
 	ask_denials
-	ask_packages
+	if [ -n "$packages" ]; then ask_packages; fi
 	# Before the first installation, existing routes may conflict with the cluster's.
 	if [ "$routes4" = 1 ] || [ ! -e "$state_path" ]; then
 		capture routes4 ip -o -4 route show table main

@@ -1,6 +1,7 @@
 package health
 
 import (
+	_ "embed"
 	"fmt"
 	"slices"
 	"strings"
@@ -23,21 +24,9 @@ const (
 // directory. If directories are missing, the script prints their number and their parent directory.
 // It prints "unknown" if containerd does not answer. It counts up to three times, because a
 // container that starts or stops during a count can cause a false difference.
-const missingLayersScript = `installed && [ -S /run/containerd/containerd.sock ] || exit
-plugin=$(timeout 10 ctr plugins ls -d id==overlayfs) || { echo unknown; exit; }
-case $plugin in *Error:*) exit ;; esac
-root=$(printf '%s\n' "$plugin" | sed -n 's/^[[:space:]]*root[[:space:]]*//p')
-[ -n "$root" ] || exit
-missing=0
-for _ in 1 2 3; do
-	listed=$(timeout 10 ctr -n k8s.io snapshots --snapshotter overlayfs ls) || { echo unknown; exit; }
-	set -- "$root"/snapshots/[0-9]*/fs
-	[ -d "$1" ] || set --
-	missing=$(($(printf '%s\n' "$listed" | wc -l) - 1 - $#))
-	[ "$missing" -gt 0 ] || exit
-done
-echo "$missing $root/snapshots"
-`
+//
+//go:embed missing_layers.sh
+var missingLayersScript string
 
 // missingToolsScript prints the names of the required commands that a host lacks. The shell
 // function pod_view needs these commands to test the network from inside a pod.

@@ -49,11 +49,7 @@ func checkIPTables(host inventory.Host, version string, facts fact.Host) []model
 	if !oldIPTables.MatchString(version) {
 		return nil
 	}
-	hint := "remove policies = true from the network block, or upgrade iptables:\ndnf upgrade iptables-nft"
-	if !release.Installs(distribution.DNF) {
-		hint = "remove policies = true from the network block, or upgrade the distribution, or switch to the legacy backend and reboot:\n" +
-			"apt-get install iptables && for p in iptables ip6tables; do update-alternatives --set $p /usr/sbin/$p-legacy; done"
-	}
+	hint := "remove policies = true from the network block, or " + release.Like().NewerIPTables
 	return []model.Problem{{Host: host.Name, Hint: hint,
 		Summary: fmt.Sprintf("%s misreads rules that kube-router has written, so saving and restoring the firewall can open all ports", version)}}
 }

@@ -114,9 +114,6 @@ func CheckSystem(_ *inventory.Inventory, host inventory.Host, o model.Observatio
 // checkPackages reports required packages that a host's distribution does not provide.
 func checkPackages(p *model.Index, host inventory.Host, o model.Observation) []model.Problem {
 	release, _ := distribution.Of(&o.Facts.Host)
-	if !release.Installs(distribution.DNF) {
-		return nil
-	}
 	var problems []model.Problem
 	for _, s := range p.ByHost[host.Name] {
 		if pkg, ok := s.Resource.(resource.Package); ok && len(release.Packages(pkg.Name)) == 0 {

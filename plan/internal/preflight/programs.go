@@ -50,14 +50,10 @@ func requiredPrograms() HostCondition {
 		},
 		evaluate: func(_ *model.Index, host inventory.Host, missing []string, facts fact.Host) []model.Problem {
 			release, _ := distribution.Of(&facts)
-			manager, dnf := "apt-get", release.Installs(distribution.DNF)
-			if dnf {
-				manager = "dnf"
-			}
 			var packages []string
 			for _, set := range RequiredPrograms {
 				name := set.Debian
-				if dnf {
+				if release.Like().Name == distribution.RedHat {
 					name = set.RHEL
 				}
 				needed := slices.ContainsFunc(strings.Fields(set.Programs), func(program string) bool { return slices.Contains(missing, program) })
@@ -66,7 +62,7 @@ func requiredPrograms() HostCondition {
 				}
 			}
 			return []model.Problem{{Host: host.Name, Summary: "lacks required programs: " + strings.Join(missing, ", "),
-				Hint: fmt.Sprintf("install them:\n%s install %s", manager, strings.Join(packages, " "))}}
+				Hint: fmt.Sprintf("install them:\n%s %s", release.Like().Install, strings.Join(packages, " "))}}
 		},
 	}
 }

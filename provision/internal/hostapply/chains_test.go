@@ -78,7 +78,7 @@ func rulesAfter(t *testing.T, setup, edit, script string) string {
 }
 
 func TestRemovingChainsKeepsOtherRules(t *testing.T) {
-	const rules = reset.Functions + "rules\n"
+	rules := reset.Functions + "rules\n"
 	for _, tt := range []struct{ name, script, edit, want string }{
 		{"reset", rules, misprint, usersRules},
 		{"network policies", hostapply.PolicyRulesScript, misprint, usersRules + proxyRules},

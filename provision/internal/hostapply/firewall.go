@@ -45,7 +45,7 @@ func RemovePolicyRules(ctx context.Context, t *step.Task, _ resource.Orphan) err
 
 // PolicyRulesScript deletes kube-router's chains and the rules that jump to them. If ipset is not
 // installed, the unused IP sets remain until the next boot, which is harmless.
-const PolicyRulesScript = RemoveChainsFunction + `tries=60
+var PolicyRulesScript = RemoveChainsFunction + `tries=60
 while pgrep -x kube-router >/dev/null; do
 	tries=$((tries - 1))
 	if [ "$tries" = 0 ]; then exit 0; fi

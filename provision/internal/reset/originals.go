@@ -2,14 +2,15 @@ package reset
 
 import (
 	"context"
+	_ "embed"
 	"fmt"
 	"strings"
 	"sync"
 
-	"github.com/kinstall/kinstall/plan/distribution"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/internal/step"
+	"github.com/kinstall/kinstall/provision/packages"
 	"github.com/kinstall/kinstall/provision/probe"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
@@ -47,6 +48,7 @@ func (all Originals) Save(ctx context.Context, m *fleet.Machine) error {
 	if len(host.things) == 0 {
 		return nil
 	}
+	facts := all.session.Facts(m.Host.Name)
 	var list strings.Builder
 	for _, o := range host.things {
 		if o.Kind == fact.OriginalSysctl {
@@ -58,19 +60,11 @@ func (all Originals) Save(ctx context.Context, m *fleet.Machine) error {
 		}
 		fmt.Fprintf(&list, "%s\t%s\n", o.Kind, o.Name)
 	}
-	_, err := m.Change(ctx, ssh.Command{Label: "save the original state", Script: fleet.ScriptHeader + packagesScript(all.session.Facts(m.Host.Name)) + saveOriginalsScript, Stdin: []byte(list.String()), Root: true})
+	_, err := m.Change(ctx, ssh.Command{Label: "save the original state", Script: fleet.ScriptHeader + packages.For(&facts.Host).List() + saveOriginalsScript, Stdin: []byte(list.String()), Root: true})
 	if err == nil {
 		host.things = nil
 	}
 	return err
-}
-
-// packagesScript defines a shell function that prints the installed packages, one per line.
-func packagesScript(facts fact.Set) string {
-	if release, _ := distribution.Of(&facts.Host); release.Installs(distribution.DNF) {
-		return "packages() { rpm -qa --qf '%{NAME}\\n'; }\n"
-	}
-	return "packages() { dpkg-query -W -f '${db:Status-Status} ${Package}\\n' | sed -n 's/^installed //p'; }\n"
 }
 
 // saveOriginalsScript saves the current state of files, units and settings on a host, so that a
@@ -79,77 +73,6 @@ func packagesScript(facts fact.Set) string {
 //
 // The script updates the list of saved originals last, and atomically. If the script is
 // interrupted, the next run therefore saves them again.
-const saveOriginalsScript = `dir=/var/lib/kinstall/originals tab=$(printf '\t')
-how_units_are() { # prints one line for each unit
-	systemctl show --property=ActiveState,UnitFileState -- "$@" | awk -v RS= '
-		{ on = /UnitFileState=enabled/ ? "enabled" : "disabled" }
-		/ActiveState=active/ { print on, "active"; next }
-		/UnitFileState=(enabled|disabled)/ { print on, "inactive"; next }
-		{ print "none" }'
-}
-above() { # prints the missing parent directories of a path
-	up=${1%/*}
-	while [ -n "$up" ] && [ ! -e "$up" ]; do
-		printf 'parent\t%s\tnone\n' "$up"
-		up=${up%/*}
-	done
-}
-keep() {
-	mkdir -p -- "$dir/files${1%/*}"
-	cp -a --remove-destination -- "$1" "$dir/files$1"
-	sync -- "$dir/files${1%/*}"
-}
-is_empty() {
-	for inside in "$1"/* "$1"/.[!.]*; do
-		case $inside in */lost+found) continue ;; esac
-		if [ -e "$inside" ] || [ -L "$inside" ]; then return 1; fi
-	done
-}
-directory /var/lib/kinstall
-mkdir -p -- "$dir/files"
-[ -e "$dir/list" ] || true >"$dir/list"
-new=$(sent | awk -F '\t' '
-	asked && !(($1 FS $2) in known) {
-		value = "none"
-		if ($1 == "sysctl" && (getline value < ("/proc/sys/" $2)) > 0) gsub("\t", " ", value)
-		print $1 FS $2 FS value
-	}
-	{ known[$1 FS $2] }' "$dir/list" asked=1 -)
-[ -n "$new" ] || exit 0
-installed=
-case $new in
-*package"$tab"*)
-	installed=$nl$(packages)$nl
-	[ -e "$dir/packages" ] || printf '%s' "${installed#"$nl"}" >"$dir/packages"
-	;;
-esac
-units=$(printf '%s\n' "$new" | sed -n "s/^unit$tab\(.*\)$tab.*/\1/p")
-[ -z "$units" ] || units=$(with "$units" how_units_are)
-temporary "$dir"; tmp=$made
-if [ -s "$dir/list" ]; then cat "$dir/list"; else above /etc/systemd/system/sysinit.target.wants/kinstall; fi >"$tmp" # see package confirm
-printf '%s\n' "$new" | while IFS=$tab read -r kind name value; do
-	case $kind in
-	file)
-		above "$name"
-		if [ -e "$name" ] || [ -L "$name" ]; then keep "$name"; value=kept; fi
-		;;
-	directory)
-		above "$name"
-		if [ -d "$name" ]; then
-			value=$(stat -L -c '%04a %u:%g' -- "$name")
-			if is_empty "$name"; then value="$value empty"; fi
-		fi
-		;;
-	package) case $installed in *"$nl$name$nl"*) value=installed ;; esac ;;
-	unit) value=${units%%"$nl"*} units=${units#*"$nl"} ;;
-	user) if getent passwd "$name" >/dev/null; then value=there; fi ;;
-	group) if getent group "$name" >/dev/null; then value=there; fi ;;
-	link) if [ -e "/sys/class/net/$name" ]; then value=there; fi ;;
-	hostname) value=$(hostname) ;;
-	swap) value=$(awk 'NR > 1 { printf "%s ", $1 }' /proc/swaps) ;;
-	esac
-	printf '%s\t%s\t%s\n' "$kind" "$name" "${value:-none}"
-done >>"$tmp"
-sync -- "$tmp"; mv -fT -- "$tmp" "$dir/list"; sync -- "$dir"
-tmp=
-`
+//
+//go:embed save_originals.sh
+var saveOriginalsScript string

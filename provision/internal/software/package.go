@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kinstall/kinstall/plan/distribution"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/batch"
@@ -82,11 +81,7 @@ func (ap *Appliers) runInstallation(ctx context.Context, i installation) error {
 			links = append(links, p.Disables)
 		}
 	}
-	script := packages.APTScript(names, links, ap.servicesNotToStart(t))
-	if ap.usesDNF(t.Step.Host) {
-		script = packages.DNFScript(names)
-	}
-	script, err := ap.fromBundle(ctx, t, script)
+	script, err := ap.fromBundle(ctx, t, packages.For(&t.Facts.Host).Install(names, links, ap.servicesNotToStart(t)))
 	if err != nil {
 		return err
 	}
@@ -174,10 +169,7 @@ func (e *busyError) Hint() string {
 // UpgradePackages upgrades all packages of a host, except the held ones.
 func (ap *Appliers) UpgradePackages(ctx context.Context, t *step.Task, held []string) error {
 	const label = "upgrade packages"
-	script := packages.APTUpgradeScript(held)
-	if ap.usesDNF(t.Step.Host) {
-		script = packages.DNFUpgradeScript(held)
-	}
+	script := packages.For(&t.Facts.Host).Upgrade(held)
 	t.Report("upgrading packages")
 	ctx, cancel := ssh.WithTimeout(ctx, t.Step.Host, label, ap.Fleet.Options.Deadlines.OfStep(resource.KindPackage))
 	defer cancel()
@@ -186,11 +178,4 @@ func (ap *Appliers) UpgradePackages(ctx context.Context, t *step.Task, held []st
 		return packages.ExplainUpgrade(label, exit)
 	}
 	return err
-}
-
-// usesDNF reports whether a host uses dnf.
-func (ap *Appliers) usesDNF(host string) bool {
-	facts := ap.Facts(host)
-	release, _ := distribution.Of(&facts.Host)
-	return release.Installs(distribution.DNF)
 }

@@ -53,15 +53,11 @@ func (ap *Appliers) fromBundle(ctx context.Context, t *step.Task, install string
 		}
 	}
 	t.Report("installing from " + n.Location)
-	only := packages.OnlyForAPT
-	if ap.usesDNF(t.Step.Host) {
-		only = packages.OnlyForDNF
-	}
 	return fmt.Sprintf(`upload=%s
 echo "%s  $upload" | sha256sum --check --quiet >&2
 tmp=$(mktemp -d %s)
 tar -xf "$upload" -C "$tmp" --no-same-owner
 %s(
 %s)
-`, shell.Quote(m.repository), n.SHA256, ssh.StagingTemplate, only, install), nil
+`, shell.Quote(m.repository), n.SHA256, ssh.StagingTemplate, packages.For(&t.Facts.Host).OnlyFromBundle(), install), nil
 }

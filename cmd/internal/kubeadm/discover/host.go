@@ -2,6 +2,7 @@ package discover
 
 import (
 	"context"
+	_ "embed"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -10,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kinstall/kinstall/internal/kubeadm/convert"
+	"github.com/kinstall/kinstall/cmd/internal/kubeadm/convert"
 	"github.com/kinstall/kinstall/provision/shell"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
@@ -21,19 +22,9 @@ const (
 )
 
 // The scripts print records of the form "KIND NAME BASE64". KINSTALL_IMPORT_ROOT is set only in tests.
-const functions = `
-root=${KINSTALL_IMPORT_ROOT:-}
-record() { printf '%s %s ' "$1" "$2"; base64 | tr -d '\n'; echo; }
-entry() {
-	p=$root$2
-	if [ -d "$p" ]; then find "$p/" -mindepth 1 -maxdepth 1 -printf '%f\0' | record directory "$1"
-	elif [ -S "$p" ]; then : | record socket "$1"
-	elif [ -f "$p" ] && [ -r "$p" ] && [ "$(stat -L -c %s "$p")" -le 1048576 ]; then head -c 1048576 "$p" | record file "$1"
-	elif [ -e "$p" ]; then : | record other "$1"
-	else : | record missing "$1"
-	fi
-}
-`
+//
+//go:embed functions.sh
+var functions string
 
 const inspection = `
 PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/sbin

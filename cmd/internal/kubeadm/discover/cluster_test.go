@@ -20,7 +20,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/kinstall/kinstall/internal/kubeadm/convert"
+	"github.com/kinstall/kinstall/cmd/internal/kubeadm/convert"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/provision/pki"
 	"github.com/kinstall/kinstall/provision/ssh"

@@ -9,7 +9,7 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/kinstall/kinstall/internal/kubeadm/convert"
+	"github.com/kinstall/kinstall/cmd/internal/kubeadm/convert"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/provision/ssh"
 )

@@ -12,7 +12,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/kinstall/kinstall/internal/kubeadm/convert"
+	"github.com/kinstall/kinstall/cmd/internal/kubeadm/convert"
 	"github.com/kinstall/kinstall/provision/pki"
 )
 

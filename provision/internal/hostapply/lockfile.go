@@ -23,11 +23,3 @@ func LockFile(_ context.Context, _ *step.Task, l resource.LockFile) (fact.Record
 	}
 	return fact.Record{}, localfile.Replace(l.Path, l.After, 0o644) // the file has no secrets and is meant for version control
 }
-
-// EncryptionKey creates a key in the pki directory, or encrypts its file.
-func EncryptionKey(_ context.Context, t *step.Task, k resource.EncryptionKey) (fact.Record, error) {
-	if k.Exists {
-		return fact.Record{}, t.Authorities.EncryptEncryptionKey(k.Name)
-	}
-	return fact.Record{}, t.Authorities.CreateEncryptionKey(k.Name, k.Given)
-}
