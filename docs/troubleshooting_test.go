@@ -15,9 +15,9 @@ import (
 	"testing"
 )
 
-// TestTroubleshootingIsComplete checks that troubleshooting.md quotes every message that plan and
-// apply can report. These are the Problems of package plan, and the errors of package provision
-// that have their own type or a hint. The page may replace values with examples or "…".
+// TestTroubleshootingIsComplete checks that troubleshooting.md quotes every error of plan and apply
+// that has its own type or a hint. The page may replace values with examples or "…". Messages with
+// a code are left to TestCodes.
 func TestTroubleshootingIsComplete(t *testing.T) {
 	page, err := os.ReadFile("guides/troubleshooting.md")
 	if err != nil {
@@ -81,7 +81,7 @@ func messages(t *testing.T, roots ...string) []message {
 			t.Fatal(err)
 		}
 	}
-	if len(all) < 100 {
+	if len(all) < 30 {
 		t.Fatalf("only %d messages were found", len(all))
 	}
 	return all
@@ -98,24 +98,13 @@ type source struct {
 func (s *source) look(node ast.Node) bool {
 	switch n := node.(type) {
 	case *ast.CompositeLit:
-		kind := fmt.Sprint(n.Type)
-		if list, ok := n.Type.(*ast.ArrayType); ok {
-			for _, e := range n.Elts {
-				if element, ok := e.(*ast.CompositeLit); ok {
-					element.Type = list.Elt // elements of []Problem{{…}} omit their type
-				}
-			}
-		}
-		if (kind == "Problem" || kind == "Unusable") && len(n.Elts) == 3 {
-			if _, keyed := n.Elts[1].(*ast.KeyValueExpr); !keyed { // keyed fields are handled below
-				s.add(n.Elts[1])
-			}
-		}
 		var said ast.Expr
 		advised := false
 		for _, e := range n.Elts {
 			if field, ok := e.(*ast.KeyValueExpr); ok {
 				switch fmt.Sprint(field.Key) {
+				case "Code":
+					return true
 				case "hint", "Hint", "Advice", "Detail":
 					advised = true
 				case "Summary", "Err", "Reason", "text":

@@ -122,6 +122,9 @@ func (d *Delta) ObservedObject(id StepID) (fact.Object, bool) {
 // an earlier apply.
 func (d *Delta) ManagesRelease(name string) bool { return addon.ManagesRelease(d.current().View, name) }
 
+// DeletedData names the Kubernetes objects with data whose deletion Destructive announces.
+func (d *Delta) DeletedData() []string { return d.current().AddonChanges().DeletedData() }
+
 // ContestedAddons returns the add-ons that Flux, Argo CD or `helm upgrade` has taken over. An apply
 // that changes one of them needs -allow-revert.
 func (d *Delta) ContestedAddons() []ContestedAddon { return d.current().AddonChanges().FindContested() }

@@ -25,7 +25,7 @@ func (d *Delta) IdlePolicies() []Problem { return preflight.IdlePolicies(d.Plan.
 
 // AuthoritiesEnding reports the CAs that have expired or expire soon.
 func (d *Delta) AuthoritiesEnding() []Problem {
-	return preflight.CheckCAExpiry(d.Plan.index(), d.Observed, d.details.ReplacedCA)
+	return preflight.ExpiringCAs(d.Plan.index(), d.Observed, d.details.ReplacedCA)
 }
 
 // Now returns the local machine's time at which the hosts were observed, or false if no host was

@@ -20,15 +20,15 @@ func TestCheckSSH(t *testing.T) {
 		{"no problem", SSHLogin{}, nil},
 		{"hardened", SSHLogin{Closed: closed, Sessions: 2, SessionsNeeded: 3, Settings: []SSHSetting{
 			{Name: "MaxSessions", Value: "2", Path: "/etc/ssh/sshd_config", Line: 12}, {Name: "AllowTcpForwarding", Value: "no", Path: "/etc/ssh/sshd_config.d/h.conf", Line: 4}}}, []Problem{
-			{Host: "emei", Summary: what + ": AllowTcpForwarding no (/etc/ssh/sshd_config.d/h.conf:4)",
+			{Code: "ssh-forwarding", Host: "emei", Summary: what + ": AllowTcpForwarding no (/etc/ssh/sshd_config.d/h.conf:4)",
 				Hint: "on the host, as root:\nsed -i '4s|.*|AllowTcpForwarding local|' /etc/ssh/sshd_config.d/h.conf && systemctl reload ssh"},
-			{Host: "emei", Summary: "its sshd allows 2 sessions on a connection, and kinstall needs 3: MaxSessions 2 (/etc/ssh/sshd_config:12)",
+			{Code: "ssh-sessions", Host: "emei", Summary: "its sshd allows 2 sessions on a connection, and kinstall needs 3: MaxSessions 2 (/etc/ssh/sshd_config:12)",
 				Hint: "on the host, as root:\nsed -i '12s|.*|MaxSessions 10|' /etc/ssh/sshd_config && systemctl reload ssh"}}},
 		{"to some ports", SSHLogin{Closed: closed, Settings: []SSHSetting{{Name: "PermitOpen", Value: "10.0.0.1:22", Path: "/f", Line: 1}}}, []Problem{
-			{Host: "emei", Summary: what + ": PermitOpen 10.0.0.1:22 (/f:1)",
+			{Code: "ssh-forwarding", Host: "emei", Summary: what + ": PermitOpen 10.0.0.1:22 (/f:1)",
 				Hint: "on the host, as root:\nsed -i '1s|.*|PermitOpen 10.0.0.1:22 10.0.0.1:2379 10.0.0.1:6443|' /f && systemctl reload ssh"}}},
 		{"by the user's key", SSHLogin{User: "operator", Closed: closed}, []Problem{
-			{Host: "emei", Summary: what, Hint: "set `AllowTcpForwarding local` in its /etc/ssh/sshd_config, and look for `restrict` or `no-port-forwarding` in the authorized_keys of operator"}}},
+			{Code: "ssh-forwarding", Host: "emei", Summary: what, Hint: "set `AllowTcpForwarding local` in its /etc/ssh/sshd_config, and look for `restrict` or `no-port-forwarding` in the authorized_keys of operator"}}},
 	} {
 		if diff := cmp.Diff(tt.want, preflight.CheckSSH(nil, inventory.Host{Name: "emei"}, Observation{SSH: tt.login})); diff != "" {
 			t.Errorf("%s (-want +got)\n%s", tt.name, diff)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
 )
@@ -70,6 +71,9 @@ func TestImageContentDecidesTheUpload(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			releases := &localReleases{files: map[string]string{}}
 			f := newFleet(t, fleet.Options{}, "shaolin")
+			if tt.docker {
+				f.inventory.Runtime.Kind = inventory.RuntimeDocker
+			}
 			h := f.hosts["shaolin"]
 			h.program(t, "sync", "")
 			h.program(t, "docker", fmt.Sprintf(`case "$1 $6" in

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
@@ -122,7 +123,9 @@ func TestMajorityLost(t *testing.T) {
 		t.Error(err)
 	}
 	f.step(plan.Cluster, named("of the cluster"))
-	if _, err := f.executor().newTask(t.Context(), plan.Item{Step: &f.steps[0]}); !errors.As(err, new(*fleet.LockLostError)) {
+	e := f.executor()
+	e.connect(&plan.Delta{Plan: f.plan()})
+	if _, err := e.newTask(t.Context(), plan.Item{Step: &f.steps[0], Change: &resource.Change{Action: resource.Create}}); !errors.As(err, new(*fleet.LockLostError)) {
 		t.Errorf("a cluster-wide step: %v", err)
 	}
 }

@@ -22,7 +22,7 @@ func pkiError(problem *plan.Problem) error {
 	if problem == nil {
 		return nil
 	}
-	return &exitError{code: exitFailure, err: errors.New(problem.Summary), hint: problem.Hint}
+	return &exitError{code: exitFailure, err: errors.New(render.WithCode(problem.Summary, problem.Code)), hint: problem.Hint}
 }
 
 // observePKI queries the control-plane nodes for the cluster's keys. It fails if no node responds.

@@ -420,7 +420,7 @@ func TestCommandOutput(t *testing.T) {
 		{name: "status-json", setup: healthyCluster, args: []string{"status", "lab.hcl", "-json"}},
 		{name: "status-unhealthy", setup: func(th *testHarness) {
 			healthyCluster(th)
-			th.fleet.failed = map[resource.Check]error{{Kind: resource.CheckAPIServer, Host: "emei"}: errors.New("API server emei is not ready: \x1b[2Jconnection refused")}
+			th.fleet.failed = map[resource.Check]error{{Kind: resource.CheckAPIServer, Host: "emei"}: &fact.NotReadyError{Server: "emei", Err: errors.New("\x1b[2Jconnection refused")}}
 		}, args: []string{"status", "lab.hcl"}, code: exitFailure},
 		{name: "status-unreachable", setup: func(th *testHarness) { healthyCluster(th); emeiIsDown(th) }, args: []string{"status", "lab.hcl"}, code: exitUnreachable},
 		{name: "status-broken", setup: broken, args: []string{"status", "lab.hcl"}, code: exitFailure, calls: []string{}},

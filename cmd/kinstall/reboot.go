@@ -84,7 +84,7 @@ func (a *app) reboot(c *cli.Context) error {
 // printNoReboots prints the result of a rolling reboot that has no host to reboot.
 func (a *app) printNoReboots(d *plan.Delta) error {
 	for _, risk := range d.Risks {
-		fmt.Fprintln(a.err, render.Clean(fmt.Sprintf("Warning: %s %s", location(risk.Host), risk.Summary)))
+		fmt.Fprintln(a.err, render.Clean(fmt.Sprintf("Warning: %s %s", location(risk.Host), render.WithCode(risk.Summary, risk.Code))))
 	}
 	return a.print("No host needs a reboot.\n" + skippedHostsText(d))
 }

@@ -146,3 +146,15 @@ func (s Set) EtcdError() string {
 	text, _ := s.Answer(EtcdErrorKey).(string)
 	return text
 }
+
+// NotReadyError reports that an API server failed its readiness check.
+type NotReadyError struct {
+	Server string
+	Err    error
+}
+
+func (e *NotReadyError) Error() string {
+	return "API server " + e.Server + " is not ready: " + e.Err.Error()
+}
+
+func (e *NotReadyError) Unwrap() error { return e.Err }

@@ -64,6 +64,7 @@ type Change struct {
 type Problem struct {
 	Host          string // "" if it concerns the whole cluster
 	Summary, Hint string
+	Code          string // as in plan.Problem
 }
 
 // MoveAside returns a shell command, for hints, that stops etcd and renames its data directory to
@@ -147,8 +148,8 @@ type memberPlanner struct {
 	problems []Problem
 }
 
-func (c *memberPlanner) problem(host, summary, hint string) {
-	c.problems = append(c.problems, Problem{host, summary, hint})
+func (c *memberPlanner) problem(code, host, summary, hint string) {
+	c.problems = append(c.problems, Problem{Code: code, Host: host, Summary: summary, Hint: hint})
 }
 
 // The method sort decides what must happen to each etcd member and each host, and fills in the
@@ -179,7 +180,7 @@ func (c *memberPlanner) sort() {
 		switch {
 		case !s.Wanted:
 		case s.Whose.Known() && c.found.ClusterID != 0 && s.Whose.ClusterID != c.found.ClusterID:
-			c.problem(s.Host, fmt.Sprintf("has the data of another etcd cluster in %s: its cluster ID is %x, and this cluster's is %x", s.Directory, s.Whose.ClusterID, c.found.ClusterID),
+			c.problem("etcd-foreign-data", s.Host, fmt.Sprintf("has the data of another etcd cluster in %s: its cluster ID is %x, and this cluster's is %x", s.Directory, s.Whose.ClusterID, c.found.ClusterID),
 				"check that this is the right machine, and that the other cluster is no longer in use: it loses this member. Then move the data aside on the host, and plan again:\n"+MoveAside(s.Directory))
 		case slices.Contains(c.at, j):
 		case s.LeftOut:
@@ -191,7 +192,7 @@ func (c *memberPlanner) sort() {
 }
 
 func (c *memberPlanner) leftOut(s Host, what string) {
-	c.problem(s.Host, fmt.Sprintf("%s, but -limit excludes the host", what),
+	c.problem("etcd-limit", s.Host, fmt.Sprintf("%s, but -limit excludes the host", what),
 		"add the host to -limit, or give the role `etcd` to exactly the hosts in etcd's member list: "+nameMembers(c.found.Members))
 }
 
@@ -199,11 +200,11 @@ func (c *memberPlanner) leftOut(s Host, what string) {
 func (c *memberPlanner) unknown(m fact.EtcdMember) {
 	name := entryOf(m).String()
 	if m.Learner {
-		c.problem("", fmt.Sprintf("%s is being added to etcd by someone else: it is listed as a learner, and no host in the inventory has its address", name),
+		c.problem("etcd-foreign-learner", "", fmt.Sprintf("%s is being added to etcd by someone else: it is listed as a learner, and no host in the inventory has its address", name),
 			fmt.Sprintf("wait until that is done and add the host to the inventory; or, if it was abandoned, remove the learner. No data is lost, but its host must join again from the start:\n%s member remove %x", c.etcdctl, m.ID))
 		return
 	}
-	c.problem("", fmt.Sprintf("%s is an etcd member but is not in the inventory; etcd's members are %s", name, nameMembers(c.found.Members)),
+	c.problem("etcd-foreign-member", "", fmt.Sprintf("%s is an etcd member but is not in the inventory; etcd's members are %s", name, nameMembers(c.found.Members)),
 		fmt.Sprintf("add its host to the inventory: with the role `etcd` it stays, and without the role kinstall removes it safely. Or check that the other members are healthy, and remove it on one of them; etcd loses its vote, and it can't rejoin with its data:\n%s member remove %x", c.etcdctl, m.ID))
 }
 
@@ -214,7 +215,7 @@ func (c *memberPlanner) stays(i int, m fact.EtcdMember, s Host) {
 	moved := !slices.Contains(m.PeerURLs, s.PeerURL)
 	switch {
 	case moved && (!s.Planned || s.holds(m)):
-		c.problem(s.Host, fmt.Sprintf("has the peer URL %s in etcd, but the inventory specifies %s", strings.Join(m.PeerURLs, ", "), s.PeerURL),
+		c.problem("etcd-peer-url", s.Host, fmt.Sprintf("has the peer URL %s in etcd, but the inventory specifies %s", strings.Join(m.PeerURLs, ", "), s.PeerURL),
 			fmt.Sprintf("revert the address. Or, once the host has the new address, update it in etcd from another member; no data is lost:\n%s member update %x --peer-urls=%s", c.etcdctl, m.ID, s.PeerURL))
 	case !s.Planned:
 	case s.holds(m):
@@ -223,7 +224,7 @@ func (c *memberPlanner) stays(i int, m fact.EtcdMember, s Host) {
 			c.begun = append(c.begun, i)
 		}
 	case s.Elsewhere != "" && !s.Data:
-		c.problem(s.Host, fmt.Sprintf("has its etcd data in %s, but the inventory specifies %s", s.Elsewhere, s.Directory),
+		c.problem("etcd-data-elsewhere", s.Host, fmt.Sprintf("has its etcd data in %s, but the inventory specifies %s", s.Elsewhere, s.Directory),
 			"change `data_dir` back; or move the data while etcd is stopped, one member at a time, before you plan again")
 	case served || moved:
 		c.dead, c.live[i] = append(c.dead, i), false
@@ -278,12 +279,12 @@ func (c *memberPlanner) order() {
 		for _, i := range c.dead {
 			why += fmt.Sprintf("; %s: %s", entryOf(c.found.Members[i]), c.reasons[i])
 		}
-		c.problem("", serve+why,
+		c.problem("etcd-no-quorum", "", serve+why,
 			"start the members that have their data; if `data_dir` was changed, change it back; if the others are lost permanently, restore from the remaining member, which loses the writes that it has not received (docs/guides/disaster-recovery.md#quorum-is-lost)")
 		return
 	}
 	if len(away) > 0 && len(c.joining)+len(c.dead) > 0 {
-		c.problem("", fmt.Sprintf("%s is unhealthy; etcd adds a member only while all other members are healthy", strings.Join(away, ", ")),
+		c.problem("etcd-member-unhealthy", "", fmt.Sprintf("%s is unhealthy; etcd adds a member only while all other members are healthy", strings.Join(away, ", ")),
 			"repair it first; or, if it is permanently lost, give its role `etcd` to another host")
 		return
 	}
@@ -331,7 +332,7 @@ func (c *memberPlanner) order() {
 	for _, i := range c.leaving {
 		voters, live = voters-1, live-1
 		if 2*live <= voters {
-			c.problem("", fmt.Sprintf("%s can't be removed from etcd: of the %s, %d would be healthy, and %s needed; %s", entryOf(c.found.Members[i]), english.Count(voters, "remaining member"), max(live, 0), english.Agree(voters/2+1, "is", "are"), serve),
+			c.problem("etcd-removal-loses-quorum", "", fmt.Sprintf("%s can't be removed from etcd: of the %s, %d would be healthy, and %s needed; %s", entryOf(c.found.Members[i]), english.Count(voters, "remaining member"), max(live, 0), english.Agree(voters/2+1, "is", "are"), serve),
 				"repair the other members first, or keep the role `etcd` on more healthy hosts")
 			return
 		}

@@ -12,7 +12,7 @@ import (
 func destructiveRisks(d *plan.Delta) []Risk {
 	risks := []Risk{}
 	for _, c := range d.Destructive() {
-		risks = append(risks, Risk{Kind: string(c.Impact), Destructive: true, Text: string(c.Impact) + ": " + c.Summary, Hint: c.Hint})
+		risks = append(risks, Risk{Kind: string(c.Impact), Code: c.Code, Destructive: true, Text: string(c.Impact) + ": " + c.Summary, Hint: c.Hint})
 	}
 	return risks
 }

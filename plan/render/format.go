@@ -3,6 +3,7 @@ package render
 import (
 	"io"
 	"slices"
+	"strings"
 )
 
 // Format is an output format for a Document.
@@ -37,4 +38,13 @@ func Lookup(name string) (Format, bool) {
 		return Format{}, false
 	}
 	return formats[i], true
+}
+
+// WithCode appends the code of a problem, risk or finding to the first line of its message.
+func WithCode(message, code string) string {
+	if code == "" {
+		return message
+	}
+	first, _, _ := strings.Cut(message, "\n")
+	return first + " [" + code + "]" + message[len(first):]
 }

@@ -25,7 +25,7 @@ func (t *text) health() {
 // healthLine formats a health finding as one line that names the affected host. The caller must
 // escape the result.
 func healthLine(f plan.HealthFinding) string {
-	line := f.Summary
+	line := WithCode(f.Summary, f.Code)
 	if f.Host != plan.Cluster {
 		line = "host " + f.Host + ": " + line
 	}

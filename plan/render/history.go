@@ -51,7 +51,7 @@ const (
 
 func (doc *Document) addHistory(h plan.History) {
 	if h.Err != nil {
-		doc.Risks = append(doc.Risks, Risk{Kind: "history", Text: fmt.Sprintf("history: unknown whether this inventory is outdated: %v", h.Err)})
+		doc.Risks = append(doc.Risks, Risk{Kind: "history", Code: "history", Text: fmt.Sprintf("history: unknown whether this inventory is outdated: %v", h.Err)})
 	}
 	if h.Last == nil {
 		return

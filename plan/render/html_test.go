@@ -51,7 +51,7 @@ func TestHTML(t *testing.T) {
 func TestHTMLWithoutScripts(t *testing.T) {
 	for text, want := range map[string]string{
 		page(t, kept(t, rollOut(t))):  "<li>restarts: kubelet.service on shaolin wudang huashan</li>",
-		page(t, kept(t, problems(t))): "<li>host emei (10.27.52.72): port 2379, which etcd needs, is taken by consul (stop that program, or choose another host)</li>",
+		page(t, kept(t, problems(t))): "<li>host emei (10.27.52.72): port 2379, which etcd needs, is taken by consul [port-taken] (stop that program, or choose another host)</li>",
 		page(t, hostileDocument(t)):   "&lt;/script&gt;&lt;img src=x",
 	} {
 		_, inside, _ := strings.Cut(text, "<noscript>")

@@ -22,6 +22,9 @@ type Risk struct {
 	// credential-invalidation, api-outage or disruption. Any other risk is upgrade, quorum, host,
 	// restarts, deletes, connection or history.
 	Kind string `json:"kind"`
+	// Code names the risk more exactly, as in plan.Problem. It equals Kind if Kind has only one type
+	// of risk.
+	Code string `json:"code,omitempty"`
 	// Destructive marks the risks that come first and are repeated above the confirmation prompt.
 	Destructive bool     `json:"destructive,omitempty"`
 	Text        string   `json:"text"`            // the beginning of a sentence, such as "restarts: nginx.service"
@@ -37,12 +40,12 @@ func risksOf(d *plan.Delta) []Risk {
 	risks := destructiveRisks(d)
 	if u := d.Upgrade; u != nil {
 		for _, text := range u.Risks {
-			risks = append(risks, Risk{Kind: "upgrade", Text: text})
+			risks = append(risks, Risk{Kind: "upgrade", Code: "upgrade", Text: text})
 		}
 	}
 	for _, members := range []string{quorum(d), members(d)} {
 		if members != "" {
-			risks = append(risks, Risk{Kind: "quorum", Text: members})
+			risks = append(risks, Risk{Kind: "quorum", Code: "quorum", Text: members})
 		}
 	}
 	for _, r := range d.Risks {
@@ -50,7 +53,7 @@ func risksOf(d *plan.Delta) []Risk {
 		if r.Host == plan.Cluster {
 			place = "cluster"
 		}
-		risks = append(risks, Risk{Kind: "host", Text: place + ": " + r.Summary, Hint: r.Hint})
+		risks = append(risks, Risk{Kind: "host", Code: r.Code, Text: place + ": " + r.Summary, Hint: r.Hint})
 	}
 	restarts, deleted, reverting := map[string]map[string]bool{}, map[string]bool{}, map[string]bool{}
 	deletions := 0
@@ -72,13 +75,13 @@ func risksOf(d *plan.Delta) []Risk {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(restarts)) {
-		risks = append(risks, Risk{Kind: "restarts", Text: "restarts: " + name, Hosts: placesOf(d, restarts[name])})
+		risks = append(risks, Risk{Kind: "restarts", Code: "restarts", Text: "restarts: " + name, Hosts: placesOf(d, restarts[name])})
 	}
 	if deletions > 0 {
-		risks = append(risks, Risk{Kind: "deletes", Text: fmt.Sprintf("deletes: %d", deletions), Hosts: placesOf(d, deleted)})
+		risks = append(risks, Risk{Kind: "deletes", Code: "deletes", Text: fmt.Sprintf("deletes: %d", deletions), Hosts: placesOf(d, deleted)})
 	}
 	if len(reverting) > 0 {
-		risks = append(risks, Risk{Kind: "connection", Text: "connection: changes", Hosts: placesOf(d, reverting), Rest: cutOffRisk})
+		risks = append(risks, Risk{Kind: "connection", Code: "connection", Text: "connection: changes", Hosts: placesOf(d, reverting), Rest: cutOffRisk})
 	}
 	return risks
 }
@@ -108,7 +111,15 @@ func (t *text) risk(r Risk) string {
 	if r.Rest != "" {
 		line += " " + r.Rest
 	}
-	return line
+	return r.withCode(line)
+}
+
+// withCode adds the risk's code to its text, unless the code only repeats the kind.
+func (r Risk) withCode(text string) string {
+	if r.Code == r.Kind {
+		return text
+	}
+	return WithCode(text, r.Code)
 }
 
 // The function quorum returns a warning that states how many running etcd members a rolling update

@@ -390,7 +390,7 @@ func (m *pageMaker) notices() {
 func (m *pageMaker) risks() {
 	m.Risks, m.Phases = []pageRisk{}, []pagePhase{}
 	for _, r := range m.doc.Risks {
-		m.Risks = append(m.Risks, pageRisk{Clean(r.Kind), Clean(r.Text), Clean(r.Rest), m.placesOf(r.Hosts), r.Destructive, Clean(r.Hint)})
+		m.Risks = append(m.Risks, pageRisk{Clean(r.Kind), Clean(r.withCode(r.Text)), Clean(r.Rest), m.placesOf(r.Hosts), r.Destructive, Clean(r.Hint)})
 	}
 	if m.doc.Upgrade != nil {
 		for _, p := range m.doc.Upgrade.Phases {

@@ -284,12 +284,12 @@ func advice(err error) string {
 }
 
 // sharedProblems merges problems that are identical on several hosts, so that each is printed once.
-// In the result, the Host field is text for display, such as "hosts emei, wudang".
+// In the result, Host and Summary are text for display, such as "hosts emei, wudang".
 func (doc *Document) sharedProblems() []plan.Problem {
 	hosts := map[plan.Problem][]string{}
 	var shared []plan.Problem
 	for _, p := range doc.Problems {
-		alike := plan.Problem{Summary: p.Summary, Hint: p.Hint}
+		alike := plan.Problem{Summary: WithCode(p.Summary, p.Code), Hint: p.Hint}
 		if hosts[alike] == nil {
 			shared = append(shared, alike)
 		}

@@ -67,7 +67,7 @@ func (t *text) finding(f status.Finding) {
 	if f.Severity == status.Critical || f.Severity == status.Error {
 		style = red
 	}
-	said := f.Text
+	said := WithCode(f.Text, f.Code)
 	if len(f.Hosts) > 0 {
 		said = few(f.Hosts) + ": " + said
 	}

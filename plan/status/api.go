@@ -1,11 +1,13 @@
 package status
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -93,8 +95,11 @@ func (j *judge) api() {
 	for _, check := range checks {
 		err := j.failed[check]
 		server := Server{Host: check.Host, Ready: err == nil, Unknown: isUnknown(err)}
-		if err != nil {
-			server.Error = strings.TrimPrefix(err.Error(), fmt.Sprintf("API server %s is not ready: ", check.Host))
+		var notReady *fact.NotReadyError
+		if errors.As(err, &notReady) && notReady.Server == check.Host {
+			server.Error = notReady.Err.Error()
+		} else if err != nil {
+			server.Error = err.Error()
 		}
 		switch {
 		case check == endpointCheck:
@@ -102,20 +107,20 @@ func (j *judge) api() {
 		case check.Kind == resource.CheckEndpoint:
 			api.Balancers = append(api.Balancers, server)
 			if server.Unknown && ready > 0 {
-				j.find(Unknown, check.Host, because("could not check its load balancer", server.Error), hintOf(err))
+				j.find(Unknown, "balancer-unknown", check.Host, because("could not check its load balancer", server.Error), hintOf(err))
 			} else if err != nil && ready > 0 {
-				j.find(Error, check.Host, because("its load balancer can't reach the API", server.Error), hintOf(err))
+				j.find(Error, "balancer-fails", check.Host, because("its load balancer can't reach the API", server.Error), hintOf(err))
 			}
 		default:
 			if err == nil {
 				ready++
 			} else if t, crashes := j.blame(check.Host, apiServer); crashes {
 				server.Unknown = false
-				j.find(Error, check.Host, because("its API server is not ready", t.text), t.hint)
+				j.find(Error, "api-server-not-ready", check.Host, because("its API server is not ready", t.text), t.hint)
 			} else if server.Unknown {
-				j.find(Unknown, check.Host, because("could not check its API server", server.Error), hintOf(err))
+				j.find(Unknown, "api-server-unknown", check.Host, because("could not check its API server", server.Error), hintOf(err))
 			} else {
-				j.find(Error, check.Host, because("its API server is not ready", server.Error), hintOf(err))
+				j.find(Error, "api-server-not-ready", check.Host, because("its API server is not ready", server.Error), hintOf(err))
 			}
 			api.Servers = append(api.Servers, server)
 		}
@@ -125,14 +130,14 @@ func (j *judge) api() {
 		if !slices.ContainsFunc(checks, func(c resource.Check) bool { return isUnknown(j.failed[c]) }) {
 			// Report this only if the loop above has not already reported a check that could not
 			// run.
-			j.find(Unknown, "", "could not check the API: no running API server is on a host that can be reached", "")
+			j.find(Unknown, "api-unknown", "", "could not check the API: no running API server is on a host that can be reached", "")
 		}
 	case ready == 0:
-		j.find(Critical, "", "no API server is ready", "")
+		j.find(Critical, "api-down", "", "no API server is ready", "")
 	case isUnknown(j.failed[endpointCheck]):
-		j.find(Unknown, "", because("could not check the endpoint "+api.Endpoint, api.Error), hintOf(j.failed[endpointCheck]))
+		j.find(Unknown, "endpoint-unknown", "", because("could not check the endpoint "+api.Endpoint, api.Error), hintOf(j.failed[endpointCheck]))
 	case api.Error != "":
-		j.find(Critical, "", because("the API does not respond at "+api.Endpoint, api.Error), hintOf(j.failed[endpointCheck]))
+		j.find(Critical, "endpoint-down", "", because("the API does not respond at "+api.Endpoint, api.Error), hintOf(j.failed[endpointCheck]))
 	}
 	j.virtualAddress(api)
 }
@@ -156,8 +161,8 @@ func (j *judge) virtualAddress(api *API) {
 	}
 	switch n := len(api.Holders); {
 	case n > 1:
-		j.find(Error, "", fmt.Sprintf("multiple hosts (%s) have the virtual IP %s", strings.Join(api.Holders, ", "), vip), "they don't receive each other's VRRP packets: allow VRRP (IP protocol 112) between them")
+		j.find(Error, "vip-on-several-hosts", "", fmt.Sprintf("multiple hosts (%s) have the virtual IP %s", strings.Join(api.Holders, ", "), vip), "they don't receive each other's VRRP packets: allow VRRP (IP protocol 112) between them")
 	case n == 0 && known && shared:
-		j.find(Critical, "", fmt.Sprintf("no host has the virtual IP %s", vip), "check journalctl -u keepalived on "+strings.Join(j.inventory.LoadBalancer.Hosts, " and "))
+		j.find(Critical, "vip-on-no-host", "", fmt.Sprintf("no host has the virtual IP %s", vip), "check journalctl -u keepalived on "+strings.Join(j.inventory.LoadBalancer.Hosts, " and "))
 	}
 }

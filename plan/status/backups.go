@@ -57,7 +57,7 @@ func (j *judge) backups() {
 			since = began
 		}
 		if trouble := plan.BackupTrouble(facts); trouble != "" {
-			j.find(Warning, h.Name, "its etcd backup "+trouble, fmt.Sprintf("`journalctl -u %s` shows why; `systemctl start %[1]s` tries again", plan.BackupUnit))
+			j.find(Warning, "backup-fails", h.Name, "its etcd backup "+trouble, fmt.Sprintf("`journalctl -u %s` shows why; `systemctl start %[1]s` tries again", plan.BackupUnit))
 		}
 	}
 	text := "there is no backup of etcd"
@@ -72,5 +72,5 @@ func (j *judge) backups() {
 	if e.Leader != "" {
 		hint = fmt.Sprintf("to take a backup now, run `systemctl start %s` on %s, the etcd leader", plan.BackupUnit, e.Leader)
 	}
-	j.find(Warning, "", text, hint)
+	j.find(Warning, "backup-old", "", text, hint)
 }

@@ -62,8 +62,7 @@ func (j *judge) ends() {
 	j.due(due[byApply], apply+" renews the certificates that are due")
 	j.due(due[byKubelet], "the kubelet has not renewed the certificate; `journalctl -u kubelet` shows why, and "+apply+" renews it")
 	for _, p := range j.AuthoritiesEnding() {
-		text, _, _ := strings.Cut(p.Summary, ", and with it") // cut off the list of affected certificates; `kinstall plan` shows it
-		j.find(Warning, "", text, "`kinstall plan "+j.inventory.Path+"` explains how to renew it")
+		j.find(Warning, p.Code, "", p.Summary, "`kinstall plan "+j.inventory.Path+"` explains how to renew it")
 	}
 }
 
@@ -82,7 +81,7 @@ func (j *judge) due(all []End, hint string) {
 	if len(all) > 1 {
 		text += fmt.Sprintf("; %d certificates are due for renewal in total", len(all))
 	}
-	j.find(severity, first.Host, text, hint)
+	j.find(severity, "certificate-expires", first.Host, text, hint)
 }
 
 // When describes an expiry time relative to now.

@@ -39,7 +39,7 @@ func (j *judge) etcd() {
 	j.etcdData()
 	found, err := j.Observed.Cluster.EtcdMembers()
 	if err != nil {
-		j.find(Critical, "", "etcd does not respond", "")
+		j.find(Critical, "etcd-down", "", "etcd does not respond", "")
 		return // the findings for the etcd units explain the cause
 	}
 	e.Alarms = append(e.Alarms, found.Alarms...)
@@ -61,23 +61,23 @@ func (j *judge) etcd() {
 		}
 		t, _ := j.blame(m.Name, etcdUnit)
 		if m.Name == "" {
-			j.find(Error, "", fmt.Sprintf("a member that was added to etcd has never started (%s)", strings.Join(m.PeerURLs, ", ")), "")
+			j.find(Error, "etcd-member-not-started", "", fmt.Sprintf("a member that was added to etcd has never started (%s)", strings.Join(m.PeerURLs, ", ")), "")
 			continue
 		}
-		j.find(Error, m.Name, because("its etcd member is down", t.text), t.hint)
+		j.find(Error, "etcd-member-down", m.Name, because("its etcd member is down", t.text), t.hint)
 	}
 	if !found.Quorum {
-		j.find(Critical, "", fmt.Sprintf("etcd has no quorum: %d of %d members are healthy", healthy, len(found.Members)), "start the machines of the other members; if they are permanently lost, `kinstall restore "+j.inventory.Path+" -from HOST` restores the cluster from a remaining member")
+		j.find(Critical, "etcd-no-quorum", "", fmt.Sprintf("etcd has no quorum: %d of %d members are healthy", healthy, len(found.Members)), "start the machines of the other members; if they are permanently lost, `kinstall restore "+j.inventory.Path+" -from HOST` restores the cluster from a remaining member")
 	}
 	for _, alarm := range e.Alarms {
 		hint := ""
 		if strings.HasPrefix(alarm, "NOSPACE") {
 			hint = "the database has reached its quota and rejects writes: `kinstall plan " + j.inventory.Path + "` explains how to free space"
 		}
-		j.find(Critical, "", "etcd has raised the alarm "+alarm, hint)
+		j.find(Critical, "etcd-alarm", "", "etcd has raised the alarm "+alarm, hint)
 	}
 	if len(e.Alarms) == 0 && e.Size*100 >= e.Quota*largeDatabase {
-		j.find(Warning, "", fmt.Sprintf("etcd's database uses %s of its %s quota", Size(e.Size), Size(e.Quota)),
+		j.find(Warning, "etcd-almost-full", "", fmt.Sprintf("etcd's database uses %s of its %s quota", Size(e.Size), Size(e.Quota)),
 			"raise quota-backend-bytes in the inventory's etcd { args } before etcd starts to reject writes")
 	}
 }

@@ -14,12 +14,12 @@ import (
 // listed above its symptoms.
 func (j *judge) etcdData() {
 	for _, p := range j.EtcdDataProblems() {
-		j.find(Critical, p.Host, p.Summary, p.Hint)
+		j.find(Critical, p.Code, p.Host, p.Summary, p.Hint)
 	}
 	found, err := j.Observed.Cluster.EtcdMembers()
 	quorum := err == nil && found.Quorum
 	if quorum && j.EtcdHistoryUnchecked() {
-		j.find(Warning, "", "could not check whether etcd's database is as recent as its snapshots: a read request to etcd failed", "run `kinstall status` again")
+		j.find(Warning, "etcd-history-unknown", "", "could not check whether etcd's database is as recent as its snapshots: a read request to etcd failed", "run `kinstall status` again")
 	}
 	for _, h := range j.inventory.With(inventory.RoleEtcd) {
 		member := process{h.Name, etcdUnit}
@@ -40,7 +40,7 @@ func (j *judge) etcdData() {
 		j.programs[member] = t
 		if !quorum && j.EtcdCrashHint(h.Name, unit.Log) != "" {
 			delete(j.programs, member)
-			j.find(Critical, h.Name, t.text, t.hint)
+			j.find(Critical, "etcd-does-not-start", h.Name, t.text, t.hint)
 		}
 	}
 }

@@ -17,10 +17,10 @@ func (j *judge) health() {
 		if f.Unknown {
 			severity = Unknown
 		}
-		j.find(severity, f.Host, f.Summary, f.Hint)
+		j.find(severity, f.Code, f.Host, f.Summary, f.Hint)
 	}
 	if err := j.Observed.ClusterErr; err != nil {
-		j.find(Unknown, "", "could not check the nodes and the objects of the cluster: "+err.Error(), hintOf(err))
+		j.find(Unknown, "api-unknown", "", "could not check the nodes and the objects of the cluster: "+err.Error(), hintOf(err))
 	}
 	if found, err := j.Observed.Cluster.Health(); err == nil && len(found.Denials) > 0 {
 		j.doc.Notes = append(j.doc.Notes, "admission denied the test pod (a dry run), so later admission checks were not tested: "+found.Denials[0])
@@ -39,7 +39,7 @@ func (j *judge) etcdUnknown() bool {
 		if !slices.ContainsFunc(members, func(h *inventory.Host) bool { return j.Unreachable[h.Name] != nil }) {
 			return false
 		}
-		j.find(Unknown, "", "could not check etcd: no running member is on a host that can be reached", "")
+		j.find(Unknown, "etcd-unknown", "", "could not check etcd: no running member is on a host that can be reached", "")
 	}
 	j.doc.Etcd = &Etcd{Members: []Member{}, Quota: plan.EtcdQuota(j.inventory), Alarms: []string{}}
 	return true
@@ -50,7 +50,7 @@ func (j *judge) etcdUnknown() bool {
 func (j *judge) memberUnknown(host string) bool {
 	closed := j.Observed.Hosts[host].SSH.Closed
 	if len(closed) > 0 {
-		j.find(Unknown, host, "could not check its etcd member: sshd does not forward connections to "+strings.Join(closed, ", "),
+		j.find(Unknown, "ssh-forwarding", host, "could not check its etcd member: sshd does not forward connections to "+strings.Join(closed, ", "),
 			"`kinstall plan "+j.inventory.Path+"` shows the setting to change")
 	}
 	return len(closed) > 0

@@ -30,19 +30,19 @@ func (j *judge) hosts() {
 		host := Host{Name: name, Address: h.Address.String(), Changes: changes[name]}
 		if err := j.Unreachable[name]; err != nil {
 			host.Error = because("can't be reached", err.Error(), name+": ")
-			j.find(unreachable, name, host.Error, hintOf(err))
+			j.find(unreachable, "host-unreachable", name, host.Error, hintOf(err))
 			j.doc.Hosts = append(j.doc.Hosts, host)
 			continue
 		}
 		observed := j.Observed.Hosts[name]
 		host.New, host.ClockAhead, host.Disk = !j.installed(name), observed.Skew.Seconds(), fullest(observed.Facts.Host)
 		if d := host.Disk; d != nil && d.Used >= fullDisk {
-			j.find(Warning, name, fmt.Sprintf("%s is %d %% full, %s are free", d.Path, d.Used, Size(d.Free)), "`du -xhd2 "+d.Path+" | sort -h | tail` shows the largest directories")
+			j.find(Warning, "disk-almost-full", name, fmt.Sprintf("%s is %d %% full, %s are free", d.Path, d.Used, Size(d.Free)), "`du -xhd2 "+d.Path+" | sort -h | tail` shows the largest directories")
 		}
 		j.doc.Hosts = append(j.doc.Hosts, host)
 	}
 	for _, p := range j.ClocksOff() {
-		j.find(Warning, p.Host, p.Summary, p.Hint)
+		j.find(Warning, p.Code, p.Host, p.Summary, p.Hint)
 	}
 }
 
@@ -125,6 +125,6 @@ func (j *judge) otherPrograms() {
 	for _, p := range slices.SortedFunc(maps.Keys(j.programs), func(a, b process) int {
 		return slices.Compare([]string{a.name, a.host}, []string{b.name, b.host})
 	}) {
-		j.find(Error, p.host, j.programs[p].text, j.programs[p].hint)
+		j.find(Error, "component-down", p.host, j.programs[p].text, j.programs[p].hint)
 	}
 }

@@ -21,7 +21,7 @@ func (j *judge) nodes() {
 		}
 		if !found.Exists {
 			if j.installed(host.Name) {
-				j.find(Error, host.Name, "is not registered as a node", "`kinstall apply "+j.inventory.Path+"` registers it again")
+				j.find(Error, "node-not-registered", host.Name, "is not registered as a node", "`kinstall apply "+j.inventory.Path+"` registers it again")
 			}
 			continue
 		}
@@ -33,7 +33,7 @@ func (j *judge) nodes() {
 		if t, ok := j.blame(host.Name, plan.KubeletUnit); ok {
 			cause, hint = because(t.text, cause), t.hint
 		}
-		j.find(Error, host.Name, cause, hint)
+		j.find(Error, "node-unhealthy", host.Name, cause, hint)
 	}
 	for _, u := range j.Plan.Unusable(j.Observed) {
 		host := ""
@@ -46,9 +46,9 @@ func (j *judge) nodes() {
 			if slices.Contains(j.LayerRepairs(), host) {
 				continue // j.health reports the cause
 			}
-			j.find(Error, host, u.Text, u.Hint)
+			j.find(Error, u.Code, host, u.Text, u.Hint)
 			continue
 		}
-		j.find(Error, "", u.String(), u.Hint)
+		j.find(Error, u.Code, "", u.String(), u.Hint)
 	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // FormatVersion is the version of the JSON document. The rules of render.FormatVersion apply.
-const FormatVersion = "1.3"
+const FormatVersion = "1.4"
 
 // Document is the status of a cluster. Text from hosts is included without escaping.
 type Document struct {
@@ -54,6 +54,7 @@ var severities = []Severity{Critical, Error, Unknown, Warning}
 // Finding is a problem in the cluster.
 type Finding struct {
 	Severity Severity `json:"severity"`
+	Code     string   `json:"code,omitempty"`  // see plan.Problem
 	Hosts    []string `json:"hosts,omitempty"` // the affected hosts; absent if the finding applies to the whole cluster
 	Text     string   `json:"text"`
 	Hint     string   `json:"hint,omitempty"` // the suggested fix
@@ -132,7 +133,7 @@ func New(d *plan.Delta, failed map[resource.Check]error) Document {
 	}
 	j.hosts()
 	if len(d.Unreachable) == 0 && !slices.ContainsFunc(j.doc.Hosts, func(h Host) bool { return !h.New }) {
-		j.find(Critical, "", "nothing is installed yet", "run `kinstall apply "+inv.Path+"` to install the cluster")
+		j.find(Critical, "not-installed", "", "nothing is installed yet", "run `kinstall apply "+inv.Path+"` to install the cluster")
 	} else {
 		if !j.etcdUnknown() {
 			j.etcd()
@@ -162,7 +163,7 @@ func New(d *plan.Delta, failed map[resource.Check]error) Document {
 }
 
 // find adds a finding. Identical findings for several hosts are merged.
-func (j *judge) find(severity Severity, host, text, hint string) {
+func (j *judge) find(severity Severity, code, host, text, hint string) {
 	if host == plan.Operator || host == plan.Cluster {
 		host = ""
 	}
@@ -172,7 +173,7 @@ func (j *judge) find(severity Severity, host, text, hint string) {
 			return
 		}
 	}
-	f := Finding{Severity: severity, Text: text, Hint: hint}
+	f := Finding{Code: code, Severity: severity, Text: text, Hint: hint}
 	if host != "" {
 		f.Hosts = []string{host}
 	}

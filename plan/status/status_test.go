@@ -49,21 +49,21 @@ var stories = []struct {
 	{"no quorum", func(w *world) {
 		w.members.Quorum, w.members.Leader = false, 0
 		w.members.Members[0].Healthy, w.members.Members[1].Healthy, w.members.Members[2].Healthy = false, false, false
-	}, "critical: etcd has no quorum: 0 of 3 members are healthy", false},
-	{"etcd is silent", func(w *world) { w.members = fact.EtcdMembers{} }, "critical: etcd does not respond", false},
+	}, "critical: etcd has no quorum: 0 of 3 members are healthy [etcd-no-quorum]", false},
+	{"etcd is silent", func(w *world) { w.members = fact.EtcdMembers{} }, "critical: etcd does not respond [etcd-down]", false},
 	{"an alarm", func(w *world) {
 		w.members.Full, w.members.Alarms = true, []string{"NOSPACE on master-2"}
-	}, "critical: etcd has raised the alarm NOSPACE on master-2", false},
+	}, "critical: etcd has raised the alarm NOSPACE on master-2 [etcd-alarm]", false},
 	{"a large database", func(w *world) { w.members.Members[2].Size = 1800 << 20 },
-		"warning:  etcd's database uses 1.8 GiB of its 2.0 GiB quota", false},
+		"warning:  etcd's database uses 1.8 GiB of its 2.0 GiB quota [etcd-almost-full]", false},
 	{"a disk is nearly full", func(w *world) {
 		w.host("worker-1", func(o *plan.Observation) {
 			o.Facts.Host.DiskUsed["/var/lib"], o.Facts.Host.DiskFree["/var/lib"] = 94, 3<<30
 		})
-	}, "warning:  worker-1: /var/lib is 94 % full, 3.0 GiB are free", false},
+	}, "warning:  worker-1: /var/lib is 94 % full, 3.0 GiB are free [disk-almost-full]", false},
 	{"a clock is off", func(w *world) {
 		w.host("master-3", func(o *plan.Observation) { o.Skew = -90 * time.Second })
-	}, "warning:  master-3: its clock is off by 1m30s (allowed: 2s)", false},
+	}, "warning:  master-3: its clock is off by 1m30s (allowed: 2s) [host-clock]", false},
 	{"a certificate ends tomorrow", func(w *world) {
 		w.certificate("master-1", w.apiServerCertificate("master-1"), now.Add(day))
 		w.certificate("master-2", w.apiServerCertificate("master-2"), now.Add(12*day))
@@ -74,7 +74,7 @@ var stories = []struct {
 	{"a CA expires soon", func(w *world) {
 		w.add(plan.Operator, resource.Authority{Name: "etcd", CommonName: "etcd", Exists: true,
 			Certificate: w.sign(&x509.Certificate{Subject: pkix.Name{CommonName: "etcd"}, IsCA: true, BasicConstraintsValid: true, NotAfter: now.Add(12 * day)})})
-	}, `warning:  the CA "etcd" expires on 2027-01-02, in 12 days`, false},
+	}, `warning:  the CA "etcd" expires on 2027-01-02, in 12 days [ca-expires]`, false},
 	{"a node is not ready", func(w *world) {
 		w.node("worker-1", fact.Node{Message: "container runtime network not ready"})
 	}, "error:    worker-1: NotReady: container runtime network not ready", false},
@@ -84,7 +84,7 @@ var stories = []struct {
 	}, "error:    worker-1: kubelet.service is inactive: NotReady: Kubelet stopped", false},
 	{"a node is under pressure", func(w *world) {
 		w.node("worker-1", fact.Node{Ready: true, Pressure: []string{"DiskPressure: kubelet has disk pressure"}})
-	}, "error:    worker-1: DiskPressure: kubelet has disk pressure", false},
+	}, "error:    worker-1: DiskPressure: kubelet has disk pressure [node-unhealthy]", false},
 	{"an add-on does not start", func(w *world) {
 		web := resource.Object{APIVersion: "apps/v1", Kind: "Deployment", Namespace: "shop", Name: "web", Addon: true}
 		w.add(plan.Cluster, web)
@@ -93,21 +93,21 @@ var stories = []struct {
 	}, "error:    Deployment shop/web: its pods are not ready: Available: 0/1", false},
 	{"no host has the VIP", func(w *world) {
 		w.host("balancer-1", func(o *plan.Observation) { o.Facts.Host.Addresses = o.Facts.Host.Addresses[:1] })
-	}, "critical: no host has the virtual IP 192.168.10.40", false},
+	}, "critical: no host has the virtual IP 192.168.10.40 [vip-on-no-host]", false},
 	{"two hosts have the VIP", func(w *world) {
 		w.host("balancer-2", func(o *plan.Observation) {
 			o.Facts.Host.Addresses = append(o.Facts.Host.Addresses, "192.168.10.40")
 		})
 	}, "error:    multiple hosts (balancer-1, balancer-2) have the virtual IP", false},
 	{"an API server is not ready", func(w *world) {
-		w.failed[resource.Check{Kind: resource.CheckAPIServer, Host: "master-3"}] = errors.New("API server master-3 is not ready: waiting for etcd")
+		w.failed[resource.Check{Kind: resource.CheckAPIServer, Host: "master-3"}] = &fact.NotReadyError{Server: "master-3", Err: errors.New("waiting for etcd")}
 	}, "error:    master-3: its API server is not ready: waiting for etcd", false},
 	{"the endpoint is silent", func(w *world) {
 		w.failed[resource.Check{Kind: resource.CheckEndpoint}] = errors.New("connection refused")
 	}, "critical: the API does not respond at api.k8s.example.com:8443: connection", false},
 	{"a balancer has failed", func(w *world) {
 		w.unit("balancer-2", "nginx.service", fact.Unit{LoadState: "loaded", ActiveState: "inactive", UnitFileState: "enabled"})
-	}, "error:    balancer-2: nginx.service is inactive", false},
+	}, "error:    balancer-2: nginx.service is inactive [component-down]", false},
 	{"a host is down", func(w *world) {
 		w.host("master-1", unreachable)
 		w.members.Members[0].Healthy, w.members.Leader = false, 2
@@ -117,7 +117,7 @@ var stories = []struct {
 		for name := range w.observed.Hosts {
 			w.host(name, func(o *plan.Observation) { o.Facts.Host.State = fact.State{} })
 		}
-	}, "critical: nothing is installed yet", false},
+	}, "critical: nothing is installed yet [not-installed]", false},
 	{"a bad day", func(w *world) {
 		w.host("balancer-1", func(o *plan.Observation) { o.Facts.Host.Addresses = o.Facts.Host.Addresses[:1] })
 		w.host("worker-1", func(o *plan.Observation) {
@@ -125,12 +125,12 @@ var stories = []struct {
 		})
 		w.node("worker-1", fact.Node{Message: "container runtime network not ready"})
 		w.certificate("master-1", w.apiServerCertificate("master-1"), now.Add(day))
-	}, "critical: no host has the virtual IP 192.168.10.40", true},
+	}, "critical: no host has the virtual IP 192.168.10.40 [vip-on-no-host]", true},
 	{"the worst first", func(w *world) {
 		w.host("worker-1", func(o *plan.Observation) { o.Facts.Host.DiskUsed["/"] = 100 })
 		w.node("worker-1", fact.Node{Message: "\x1b[2Jnothing to see\nwell"})
 		w.host("balancer-1", func(o *plan.Observation) { o.Facts.Host.Addresses = nil })
-	}, "critical: no host has the virtual IP 192.168.10.40", true},
+	}, "critical: no host has the virtual IP 192.168.10.40 [vip-on-no-host]", true},
 }
 
 func TestStatus(t *testing.T) {

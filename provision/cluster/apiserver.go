@@ -10,6 +10,8 @@ import (
 	"net"
 	"net/http"
 	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
 )
 
 // Instance is one specific API server, or a load balancer in front of several.
@@ -25,7 +27,7 @@ type Instance struct {
 // a new connection, to see the certificate that a new client would get.
 func (i Instance) Ready(ctx context.Context, check func(context.Context, []*x509.Certificate) error) error {
 	if err := i.ready(ctx, check); err != nil {
-		return fmt.Errorf("API server %s is not ready: %w", i.Name, err)
+		return &fact.NotReadyError{Server: i.Name, Err: err}
 	}
 	return nil
 }

@@ -103,7 +103,7 @@ func (j *Judge) noteChanges(items ...model.Item) {
 // block records the first reason why an add-on can't be applied.
 func (j *Judge) block(addon, cause, hint string) {
 	if _, known := j.blocked[addon]; !known {
-		j.blocked[addon] = model.HealthFinding{Host: model.Cluster, Summary: fmt.Sprintf("add-on %s is not applied: %s", addon, cause), Hint: hint}
+		j.blocked[addon] = model.HealthFinding{Code: "addon-broken", Host: model.Cluster, Summary: fmt.Sprintf("add-on %s is not applied: %s", addon, cause), Hint: hint}
 	}
 }
 
@@ -172,7 +172,7 @@ func (j *Judge) expand(item model.Item, earlier []model.Item, owners map[compone
 		}
 	}
 	if len(outdated) > 0 {
-		j.Risks = append(j.Risks, model.Problem{Host: model.Cluster,
+		j.Risks = append(j.Risks, model.Problem{Code: "addon-crds-differ", Host: model.Cluster,
 			Summary: fmt.Sprintf("add-on %s: these CRDs differ from the chart's, and are not updated because kinstall did not create them: %s", release.Name, strings.Join(outdated, ", ")),
 			Hint:    "to update them now and in later applies: `helm show crds CHART | kubectl apply --server-side --force-conflicts --field-manager kinstall -f -`"})
 	}

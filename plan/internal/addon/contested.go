@@ -87,7 +87,7 @@ func gitOpsOwner(found fact.Release) string {
 func (j *Judge) reportContested() {
 	for _, c := range j.FindContested() {
 		if !c.Changes {
-			j.Risks = append(j.Risks, model.Problem{Host: model.Cluster, Summary: c.Summary, Hint: fmt.Sprintf(contestedHint, c.Name)})
+			j.Risks = append(j.Risks, model.Problem{Code: "addon-taken-over", Host: model.Cluster, Summary: c.Summary, Hint: fmt.Sprintf(contestedHint, c.Name)})
 		}
 	}
 }
@@ -97,7 +97,7 @@ func (c Changes) Reverted() []model.DestructiveChange {
 	var all []model.DestructiveChange
 	for _, a := range c.FindContested() {
 		if a.Changes {
-			all = append(all, model.DestructiveChange{Impact: inventory.ImpactDisruption, Summary: a.Summary + ", and this plan undoes that", Hint: fmt.Sprintf(contestedHint, a.Name)})
+			all = append(all, model.DestructiveChange{Code: "addon-taken-over", Impact: inventory.ImpactDisruption, Summary: a.Summary + ", and this plan undoes that", Hint: fmt.Sprintf(contestedHint, a.Name)})
 		}
 	}
 	return all

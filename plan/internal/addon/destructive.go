@@ -11,15 +11,12 @@ import (
 
 // Deleted reports the data and the credentials that kinstall or Helm deletes or replaces.
 func (c Changes) Deleted() []model.DestructiveChange {
-	var data, accounts, hooks, secrets []string
+	var accounts, hooks, secrets []string
 	for item, orphan := range model.ChangesOf[resource.Orphan](c.Items) {
 		switch o, isObject := resource.ParseObjectID(orphan.Was); {
 		case orphan.Was.Kind() == resource.KindRelease && len(item.Change.Fields) > 0:
 			hooks = append(hooks, orphan.Was.Name())
-		case !isObject:
-		case o.HoldsData():
-			data = append(data, o.Title())
-		case o.Kind == "ServiceAccount" && orphan.OfAddon():
+		case isObject && o.Kind == "ServiceAccount" && orphan.OfAddon():
 			accounts = append(accounts, o.Title())
 		}
 	}
@@ -29,12 +26,12 @@ func (c Changes) Deleted() []model.DestructiveChange {
 		}
 	}
 	return slices.Concat(
-		model.DestructiveFor(data, inventory.ImpactDataLoss, "objects that may hold data are deleted: %s", "to keep them, put their manifests back into the add-on, or replace the addon block with a `removed` block"),
-		model.DestructiveFor(hooks, inventory.ImpactDataLoss, "the delete hooks of these releases run, and may delete data: %s", "`helm get hooks NAME -n NAMESPACE` shows what they do"),
-		model.DestructiveFor(slices.Sorted(maps.Values(c.replacedByHooks())), inventory.ImpactDataLoss, "Helm hooks delete these objects, and recreate them with new content: %s",
+		model.DestructiveFor("objects-deleted", c.removedData(), inventory.ImpactDataLoss, "objects that may hold data are deleted: %s", "to keep them, put their manifests back into the add-on, or replace the addon block with a `removed` block"),
+		model.DestructiveFor("delete-hooks", hooks, inventory.ImpactDataLoss, "the delete hooks of these releases run, and may delete data: %s", "`helm get hooks NAME -n NAMESPACE` shows what they do"),
+		model.DestructiveFor("hooks-replace-objects", slices.Sorted(maps.Values(c.replacedByHooks())), inventory.ImpactDataLoss, "Helm hooks delete these objects, and recreate them with new content: %s",
 			"copy their data first. Many charts can use an existing Secret instead of generating one"),
-		model.DestructiveFor(accounts, inventory.ImpactCredentials, "the tokens of deleted service accounts stop working: %s", ""),
-		model.DestructiveFor(secrets, inventory.ImpactCredentials, "the chart generates new values for %s", "to keep the current ones, set them in the add-on's values"))
+		model.DestructiveFor("service-accounts-deleted", accounts, inventory.ImpactCredentials, "the tokens of deleted service accounts stop working: %s", ""),
+		model.DestructiveFor("secrets-regenerated", secrets, inventory.ImpactCredentials, "the chart generates new values for %s", "to keep the current ones, set them in the add-on's values"))
 }
 
 // replacedByHooks returns the names of the objects that hooks replace, by UID.
@@ -47,9 +44,25 @@ func (c Changes) replacedByHooks() map[string]string {
 	return all
 }
 
-// DeletedByKubernetes reports the data that controllers delete as a consequence of the delta.
-func (c Changes) DeletedByKubernetes() []model.DestructiveChange {
-	var data, unchecked []string
+// DeletedData names the objects with data whose deletion the destructive changes announce.
+func (c Changes) DeletedData() []string {
+	data, _ := c.dependents()
+	return slices.Concat(data, c.removedData(), slices.Collect(maps.Values(c.replacedByHooks())))
+}
+
+// removedData names the objects with data that the delta itself deletes.
+func (c Changes) removedData() (titles []string) {
+	for _, orphan := range model.ChangesOf[resource.Orphan](c.Items) {
+		if o, isObject := resource.ParseObjectID(orphan.Was); isObject && o.HoldsData() {
+			titles = append(titles, o.Title())
+		}
+	}
+	return titles
+}
+
+// dependents returns the data that controllers delete as a consequence of the delta, and why the
+// list may be incomplete.
+func (c Changes) dependents() (data, unchecked []string) {
 	for item := range model.ChangesOf[resource.Object](c.Items) {
 		data = append(data, c.Objects[item.Step.ID()].Deletes...)
 	}
@@ -75,8 +88,14 @@ func (c Changes) DeletedByKubernetes() []model.DestructiveChange {
 		unchecked = []string{graph.Failed}
 	}
 	slices.Sort(data)
+	return slices.Compact(data), unchecked
+}
+
+// DeletedByKubernetes reports the data that controllers delete as a consequence of the delta.
+func (c Changes) DeletedByKubernetes() []model.DestructiveChange {
+	data, unchecked := c.dependents()
 	return slices.Concat(
-		model.DestructiveFor(slices.Compact(data), inventory.ImpactDataLoss, "as a consequence of this plan, Kubernetes deletes %s",
+		model.DestructiveFor("dependents-deleted", data, inventory.ImpactDataLoss, "as a consequence of this plan, Kubernetes deletes %s",
 			"back up the data first. To keep an object, remove its ownerReferences, or set the retention or reclaim policy to Retain in an earlier apply"),
-		model.DestructiveFor(unchecked, inventory.ImpactDataLoss, "kinstall could not check which volumes and Secrets Kubernetes deletes with their owners: %s", "fix the cause, and plan again"))
+		model.DestructiveFor("dependents-unknown", unchecked, inventory.ImpactDataLoss, "kinstall could not check which volumes and Secrets Kubernetes deletes with their owners: %s", "fix the cause, and plan again"))
 }

@@ -181,7 +181,7 @@ func (j *Judge) checkRemovedNames() {
 		for _, orphan := range model.ChangesOf[resource.Orphan](j.Items) {
 			name := orphan.Record.Addon
 			if !recorded[removed.Name] && name != "" && !isPolicyController(orphan) && !j.Expanded[resource.Addon{Name: name}.ID()] {
-				j.Problems = append(j.Problems, model.Problem{Host: model.Cluster,
+				j.Problems = append(j.Problems, model.Problem{Code: "addon-unknown-removed", Host: model.Cluster,
 					Summary: fmt.Sprintf("a removed block names the unknown add-on %s, and the plan uninstalls add-on %s", removed.Name, name),
 					Hint:    "correct the name in the removed block, or delete that block"})
 				break

@@ -24,7 +24,7 @@ func (j *Judge) findBroken() {
 		j.reportTerminating(o, j.Objects[item.Step.ID()].Finalizers)
 		if found, err := j.Observed.Cluster.Workload(o.ID().Name()); err == nil && found.Trouble != "" && !item.Change.Changes() {
 			unready[o.Owner] = true
-			j.Health = append(j.Health, model.HealthFinding{Host: model.Cluster, Summary: o.Title() + ": " + found.Trouble,
+			j.Health = append(j.Health, model.HealthFinding{Code: "addon-not-ready", Host: model.Cluster, Summary: o.Title() + ": " + found.Trouble,
 				Hint: cmp.Or(fact.Hint(found.Trouble), "`"+kubectl("describe", o)+"` shows its events")})
 		}
 		if item.Change.Action == resource.Deferred {

@@ -149,7 +149,7 @@ func (j *Judge) Prune(orphans []model.Item) (others []model.Item) {
 
 func (j *Judge) reportTerminating(o resource.Object, finalizers string) {
 	if finalizers != "" {
-		j.Health = append(j.Health, model.HealthFinding{Host: model.Cluster, Summary: fmt.Sprintf("%s is Terminating, and waits for the finalizers %s", o.Title(), finalizers),
+		j.Health = append(j.Health, model.HealthFinding{Code: "addon-terminating", Host: model.Cluster, Summary: fmt.Sprintf("%s is Terminating, and waits for the finalizers %s", o.Title(), finalizers),
 			Hint: "check the controller that owns each finalizer. To skip its cleanup: `" + kubectl("patch", o) + ` --type merge -p '{"metadata":{"finalizers":null}}'` + "`"})
 	}
 }
@@ -167,7 +167,7 @@ func isPolicyController(orphan resource.Orphan) bool {
 func (j *Judge) postponeDeletion(orphan resource.Orphan, why string) {
 	id := orphan.Was
 	j.postponed[orphan.Record.Addon] = true
-	j.Risks = append(j.Risks, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("%s %s was removed from the inventory, but this apply does not delete it: %s", id.Kind(), id.Name(), why)})
+	j.Risks = append(j.Risks, model.Problem{Code: "addon-not-pruned", Host: model.Cluster, Summary: fmt.Sprintf("%s %s was removed from the inventory, but this apply does not delete it: %s", id.Kind(), id.Name(), why)})
 }
 
 // uninstall fills in the details of the item that uninstalls a Helm release, such as the hooks that
@@ -214,5 +214,5 @@ func (j *Judge) uninstall(item model.Item, wanted wantedObjects) bool {
 
 func retainedObjectWarning(id resource.ID) model.Problem {
 	o, _ := resource.ParseObjectID(id)
-	return model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("%s %s of an add-on stays on the cluster. Deleting it loses all objects and data in it, so back them up first. When nobody needs it: %s", o.Kind, o.Name, kubectl("delete", o))}
+	return model.Problem{Code: "addon-data-kept", Host: model.Cluster, Summary: fmt.Sprintf("%s %s of an add-on stays on the cluster. Deleting it loses all objects and data in it, so back them up first. When nobody needs it: %s", o.Kind, o.Name, kubectl("delete", o))}
 }

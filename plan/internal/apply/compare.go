@@ -26,7 +26,7 @@ func Compare(d *Delta, adjust func(model.Step, fact.Set) (model.Step, fact.Set))
 			service := step
 			items, problems = append(items, model.Item{Step: &service, Change: change}), append(problems, found...)
 		} else if item, err := d.compareStep(step, facts); err != nil {
-			problems = append(problems, model.Problem{Host: step.Host, Summary: fmt.Sprintf("%s: %v", step.Resource.ID(), err)})
+			problems = append(problems, model.Problem{Code: model.CodeStepRefused, Host: step.Host, Step: step.ID(), Summary: fmt.Sprintf("%s: %v", step.Resource.ID(), err)})
 		} else {
 			items = append(items, item)
 		}

@@ -25,11 +25,11 @@ func (d *Delta) retiredKeys() []model.DestructiveChange {
 		switch {
 		case ca.Stage != resource.StageForget:
 		case ca.Name == layout.AuthorityServiceAccount:
-			all = append(all, model.DestructiveChange{Impact: inventory.ImpactCredentials, Summary: "service account tokens that the old key signed stop working", Hint: "recreate the tokens that are stored in Secrets or used outside the cluster"})
+			all = append(all, model.DestructiveChange{Code: "token-key-retired", Impact: inventory.ImpactCredentials, Summary: "service account tokens that the old key signed stop working", Hint: "recreate the tokens that are stored in Secrets or used outside the cluster"})
 		case ca.Name == layout.AuthorityKubernetes:
-			all = append(all, model.DestructiveChange{Impact: inventory.ImpactCredentials, Summary: fmt.Sprintf("kubeconfigs and certificates that the old CA %q signed stop working", ca.Name), Hint: "issue new kubeconfigs with `kinstall kubeconfig`"})
+			all = append(all, model.DestructiveChange{Code: "ca-retired", Impact: inventory.ImpactCredentials, Summary: fmt.Sprintf("kubeconfigs and certificates that the old CA %q signed stop working", ca.Name), Hint: "issue new kubeconfigs with `kinstall kubeconfig`"})
 		default:
-			all = append(all, model.DestructiveChange{Impact: inventory.ImpactCredentials, Summary: fmt.Sprintf("certificates that the old CA %q signed stop working", ca.Name), Hint: "reissue the certificates of your own clients"})
+			all = append(all, model.DestructiveChange{Code: "ca-retired", Impact: inventory.ImpactCredentials, Summary: fmt.Sprintf("certificates that the old CA %q signed stop working", ca.Name), Hint: "reissue the certificates of your own clients"})
 		}
 	}
 	var secrets []string
@@ -38,7 +38,7 @@ func (d *Delta) retiredKeys() []model.DestructiveChange {
 			secrets = append(secrets, file.Authority)
 		}
 	}
-	return append(all, model.DestructiveFor(secrets, inventory.ImpactCredentials, "shared secrets on the hosts are replaced: %s", "")...)
+	return append(all, model.DestructiveFor("step-secrets-replaced", secrets, inventory.ImpactCredentials, "shared secrets on the hosts are replaced: %s", "")...)
 }
 
 // overwrites reports whether an item replaces an existing file's content, and not
@@ -73,11 +73,11 @@ func (d *Delta) removedLogins() []model.DestructiveChange {
 		}
 	}
 	return slices.Concat(
-		model.DestructiveFor(replaced, inventory.ImpactCredentials, "the static token file is replaced on %s: tokens that the new file lacks stop working", ""),
-		model.DestructiveFor(deleted, inventory.ImpactCredentials, "the static token file is removed from %s: all its tokens stop working", ""),
-		model.DestructiveFor(providers, inventory.ImpactCredentials, "the authentication configuration is removed from %s: tokens of its identity providers stop working", ""),
-		model.DestructiveFor(d.removedIssuers(), inventory.ImpactCredentials, "tokens from these identity providers stop working: %s", ""),
-		model.DestructiveFor(users, inventory.ImpactCredentials, "etcd users are deleted: %s", ""))
+		model.DestructiveFor("static-tokens-replaced", replaced, inventory.ImpactCredentials, "the static token file is replaced on %s: tokens that the new file lacks stop working", ""),
+		model.DestructiveFor("static-tokens-removed", deleted, inventory.ImpactCredentials, "the static token file is removed from %s: all its tokens stop working", ""),
+		model.DestructiveFor("identity-providers-removed", providers, inventory.ImpactCredentials, "the authentication configuration is removed from %s: tokens of its identity providers stop working", ""),
+		model.DestructiveFor("identity-providers-removed", d.removedIssuers(), inventory.ImpactCredentials, "tokens from these identity providers stop working: %s", ""),
+		model.DestructiveFor("etcd-users-deleted", users, inventory.ImpactCredentials, "etcd users are deleted: %s", ""))
 }
 
 // limitsAnonymousOnly reports whether a digest belongs to the authentication configuration that

@@ -74,25 +74,25 @@ func CheckDepartures(p *model.Index, observed model.Observed, leaving []model.De
 			forget = fmt.Sprintf("if the machine is permanently lost, remove its block and apply with -forget %s", l.Name)
 			prefix = "is being removed, "
 		}
-		say := func(hint, format string, args ...any) {
-			problems = append(problems, model.Problem{Host: l.Name, Summary: prefix + fmt.Sprintf(format, args...), Hint: hint})
+		say := func(code, hint, format string, args ...any) {
+			problems = append(problems, model.Problem{Code: code, Host: l.Name, Summary: prefix + fmt.Sprintf(format, args...), Hint: hint})
 		}
 		o := observed.Leaving[l.Name]
 		if i := slices.IndexFunc(inv.Hosts, func(h inventory.Host) bool {
 			return h.Address.String() == l.Address && h.SSH.Port == l.Port
 		}); i >= 0 && !l.Forgotten {
-			say("a node's name can't change: name the host "+l.Name+" again; or remove it from the inventory, apply, and then add it under its new name",
+			say("host-renamed", "a node's name can't change: name the host "+l.Name+" again; or remove it from the inventory, apply, and then add it under its new name",
 				"but %s has its address %s: a host can't be renamed", inv.Hosts[i].Name, l.Address)
 			continue
 		}
 		if e := inv.Cluster.Endpoint; e.Host == l.Address || e.Address.IsValid() && e.Address.String() == l.Address {
-			say("first point `endpoint` to a remaining host, or to a load balancer on one",
+			say("removal-of-endpoint", "first point `endpoint` to a remaining host, or to a load balancer on one",
 				"but cluster.endpoint points to it (%s): all API clients would lose access", e)
 		}
 		if inv.Kubernetes() {
 			switch node, err := observed.Cluster.Node(l.Name); {
 			case err != nil && (slices.Contains(l.Roles, inventory.RoleMaster) || slices.Contains(l.Roles, inventory.RoleWorker)):
-				say("make the API server available first", "but its node can't be drained: the API server does not answer")
+				say("removal-no-api", "make the API server available first", "but its node can't be drained: the API server does not answer")
 			case node.Exists && !l.Forgotten:
 				problems = append(problems, preflight.BarePods(l.Name, node.Pods)...)
 				if arriving := arriving(p, observed); inv.Network.Bridged() && len(arriving) > 0 {
@@ -100,7 +100,7 @@ func CheckDepartures(p *model.Index, observed model.Observed, leaving []model.De
 					if l.Block != nil {
 						hint = fmt.Sprintf("if %s was already reset, remove its block first; otherwise run apply first", strings.Join(arriving, ", "))
 					}
-					say(hint,
+					say("removal-with-addition", hint,
 						"but the same apply adds %s: pod routes would change on all hosts before this node is drained", strings.Join(arriving, ", "))
 				}
 			}
@@ -108,9 +108,9 @@ func CheckDepartures(p *model.Index, observed model.Observed, leaving []model.De
 		switch state := o.Facts.Host.State; {
 		case l.Forgotten:
 		case o.Err != nil:
-			say("make the host reachable and apply again; or, "+forget, "but can't be reached at %s: %s", net.JoinHostPort(cmp.Or(l.SSHAddress, l.Address), strconv.Itoa(l.Port)), strings.TrimPrefix(o.Err.Error(), l.Name+": "))
+			say("removal-unreachable", "make the host reachable and apply again; or, "+forget, "but can't be reached at %s: %s", net.JoinHostPort(cmp.Or(l.SSHAddress, l.Address), strconv.Itoa(l.Port)), strings.TrimPrefix(o.Err.Error(), l.Name+": "))
 		case state.Cluster != "" && state.Cluster != inv.Cluster.Name:
-			say("remove its record from this cluster: -forget "+l.Name, "but now belongs to the cluster %q", state.Cluster)
+			say("removal-other-cluster", "remove its record from this cluster: -forget "+l.Name, "but now belongs to the cluster %q", state.Cluster)
 		}
 	}
 	return append(problems, checkMasters(p, observed)...)
@@ -154,6 +154,6 @@ func checkMasters(p *model.Index, observed model.Observed) []model.Problem {
 		return nil
 	}
 	names := slices.Sorted(maps.Keys(nodes))
-	return []model.Problem{{Host: model.Cluster, Summary: fmt.Sprintf("all control-plane nodes in the inventory are new, but %s %s of an existing cluster: this would create a second cluster", strings.Join(names, ", "), map[bool]string{true: "is a node", false: "are nodes"}[len(names) == 1]),
+	return []model.Problem{{Code: "second-cluster", Host: model.Cluster, Summary: fmt.Sprintf("all control-plane nodes in the inventory are new, but %s %s of an existing cluster: this would create a second cluster", strings.Join(names, ", "), map[bool]string{true: "is a node", false: "are nodes"}[len(names) == 1]),
 		Hint: "keep a healthy control-plane node until the new ones run: add them, apply, and then remove the old ones. If the old ones are permanently lost, reinstall the nodes"}}
 }

@@ -30,7 +30,7 @@ func (d *Delta) Losses() []model.DestructiveChange {
 		addons.Reverted(),
 		d.EvictedEmptyDirs(),
 		d.shortenedRetention(),
-		model.DestructiveFor(health.LayerRepairs(d.Health), inventory.ImpactDataLoss, "the repair of image layers on %s discards the writable layers of the containers that use them", "copy the files that you need from these containers first, with `kubectl cp`; volumes are kept"),
+		model.DestructiveFor("layers-discarded", health.LayerRepairs(d.Health), inventory.ImpactDataLoss, "the repair of image layers on %s discards the writable layers of the containers that use them", "copy the files that you need from these containers first, with `kubectl cp`; volumes are kept"),
 		d.decryptedResources(),
 		d.removedHosts(),
 		d.retiredKeys(),
@@ -50,7 +50,7 @@ func (d *Delta) DisruptiveSettings() []model.DestructiveChange {
 		if c.Host != model.Cluster {
 			summary = "on " + c.Host + ", " + summary
 		}
-		all = append(all, model.DestructiveChange{Impact: c.Impact, Summary: summary, Hint: c.Hint})
+		all = append(all, model.DestructiveChange{Code: c.Code, Impact: c.Impact, Summary: summary, Hint: c.Hint})
 	}
 	return all
 }
@@ -62,7 +62,7 @@ func (d *Delta) clearedEtcdData() []model.DestructiveChange {
 			hosts = append(hosts, item.Step.Host)
 		}
 	}
-	return model.DestructiveFor(hosts, inventory.ImpactDataLoss, "the etcd data on %s is moved aside, which deletes any data that was moved aside there before", "")
+	return model.DestructiveFor("etcd-data-moved-aside", hosts, inventory.ImpactDataLoss, "the etcd data on %s is moved aside, which deletes any data that was moved aside there before", "")
 }
 
 // EvictedEmptyDirs reports the emptyDir volumes that drains delete.
@@ -86,7 +86,7 @@ func (d *Delta) EvictedEmptyDirs() []model.DestructiveChange {
 	if len(pods) == 0 {
 		return nil
 	}
-	return []model.DestructiveChange{{Impact: inventory.ImpactDataLoss, Summary: fmt.Sprintf("draining %s deletes the emptyDir volumes of %s", strings.Join(nodes, ", "), strings.Join(pods, ", ")), Hint: "copy the data that you need first, with `kubectl cp`"}}
+	return []model.DestructiveChange{{Code: "emptydirs-deleted", Impact: inventory.ImpactDataLoss, Summary: fmt.Sprintf("draining %s deletes the emptyDir volumes of %s", strings.Join(nodes, ", "), strings.Join(pods, ", ")), Hint: "copy the data that you need first, with `kubectl cp`"}}
 }
 
 // drainedNode returns the node that an item drains, or "".
@@ -116,7 +116,7 @@ func (d *Delta) shortenedRetention() []model.DestructiveChange {
 	for _, limit := range []struct{ setting, files string }{{"backup.keep", "etcd snapshots"}, {"audit.max_age", "audit logs"}, {"audit.max_backups", "audit logs"}} {
 		before, _ := strconv.Atoi(applied[limit.setting]) // 0 if unset
 		if after, err := strconv.Atoi(d.Plan.Fingerprints[limit.setting]); err == nil && after < before {
-			all = append(all, model.DestructiveChange{Impact: inventory.ImpactDataLoss, Summary: fmt.Sprintf("%s is lowered from %d to %d, so hosts delete their oldest %s", limit.setting, before, after, limit.files), Hint: "copy the files that you need first"})
+			all = append(all, model.DestructiveChange{Code: "retention-lowered", Impact: inventory.ImpactDataLoss, Summary: fmt.Sprintf("%s is lowered from %d to %d, so hosts delete their oldest %s", limit.setting, before, after, limit.files), Hint: "copy the files that you need first"})
 		}
 	}
 	return all
@@ -138,7 +138,7 @@ func (d *Delta) decryptedResources() []model.DestructiveChange {
 		}
 	}
 	slices.Sort(names)
-	return model.DestructiveFor(slices.Compact(names), inventory.ImpactDecryption, "all %s are decrypted and stored in etcd as plaintext", "to keep them encrypted, list them in `resources` of the `encryption` block")
+	return model.DestructiveFor("data-decrypted", slices.Compact(names), inventory.ImpactDecryption, "all %s are decrypted and stored in etcd as plaintext", "to keep them encrypted, list them in `resources` of the `encryption` block")
 }
 
 // removedHosts reports the hosts that are removed from the cluster, and the hosts that lose a role.
@@ -169,8 +169,8 @@ func (d *Delta) removedHosts() []model.DestructiveChange {
 		hint = "" // the user named the hosts on the command line
 	}
 	return slices.Concat(
-		model.DestructiveFor(hosts, inventory.ImpactHostRemoval, "hosts are removed from the cluster: %s", hint),
-		model.DestructiveFor(nodes, inventory.ImpactHostRemoval, "Kubernetes no longer runs pods on %s", ""),
-		model.DestructiveFor(controlPlane, inventory.ImpactHostRemoval, "the control plane is removed from %s", ""),
-		model.DestructiveFor(members, inventory.ImpactHostRemoval, "etcd members are removed: %s", ""))
+		model.DestructiveFor("hosts-removed", hosts, inventory.ImpactHostRemoval, "hosts are removed from the cluster: %s", hint),
+		model.DestructiveFor("nodes-removed", nodes, inventory.ImpactHostRemoval, "Kubernetes no longer runs pods on %s", ""),
+		model.DestructiveFor("control-plane-removed", controlPlane, inventory.ImpactHostRemoval, "the control plane is removed from %s", ""),
+		model.DestructiveFor("etcd-members-removed", members, inventory.ImpactHostRemoval, "etcd members are removed: %s", ""))
 }

@@ -24,7 +24,7 @@ func (d *Delta) apiOutages() []model.DestructiveChange {
 			continue
 		}
 		if cause := d.outageCause(item); cause != "" {
-			all = append(all, model.DestructiveChange{Impact: inventory.ImpactAPIOutage, Summary: "the API is unavailable while " + cause})
+			all = append(all, model.DestructiveChange{Code: "api-outage", Impact: inventory.ImpactAPIOutage, Summary: "the API is unavailable while " + cause})
 		}
 	}
 	return all

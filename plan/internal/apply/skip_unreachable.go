@@ -81,7 +81,7 @@ func (d *Delta) TooFew() []model.Problem {
 	case 0:
 		return nil
 	case len(d.Plan.Hosts()):
-		return []model.Problem{{Host: model.Cluster, Summary: "no host can be reached", Hint: "make at least one host reachable"}}
+		return []model.Problem{{Code: "no-host-reachable", Host: model.Cluster, Summary: "no host can be reached", Hint: "make at least one host reachable"}}
 	}
 	var problems []model.Problem
 	count := func(counts func(inventory.Host) bool) (reachable, all int, missing []string) {
@@ -100,7 +100,7 @@ func (d *Delta) TooFew() []model.Problem {
 	}
 	few := func(reachable, all, needed int, what, why string, missing []string) {
 		if all > 0 && reachable < needed {
-			problems = append(problems, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("%d of %d %s can be reached, %s needed %s", reachable, all, what, english.Agree(needed, "is", "are"), why),
+			problems = append(problems, model.Problem{Code: "too-few-reachable", Host: model.Cluster, Summary: fmt.Sprintf("%d of %d %s can be reached, %s needed %s", reachable, all, what, english.Agree(needed, "is", "are"), why),
 				Hint: "make " + strings.Join(missing, " or ") + " reachable first; -skip-unreachable can't continue without them"})
 		}
 	}

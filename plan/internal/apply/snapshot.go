@@ -32,7 +32,7 @@ func (d *Delta) snapshotFirst(s Snapshot) {
 	}
 	host, why := d.backupHost()
 	if host == "" {
-		d.Risks = append(d.Risks, model.Problem{Host: model.Cluster, Summary: "no snapshot of etcd is taken before " + change + ": " + why,
+		d.Risks = append(d.Risks, model.Problem{Code: "snapshot-skipped", Host: model.Cluster, Summary: "no snapshot of etcd is taken before " + change + ": " + why,
 			Hint: "make sure that you have a recent backup: `kinstall backup " + model.ShellWord(inv.Path) + "`"})
 		return
 	}

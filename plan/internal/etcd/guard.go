@@ -98,7 +98,7 @@ func (g Guard) missingEtcdData() []model.Problem {
 	// was an etcd member. Existing snapshots still prove that there was a cluster.
 	if _, err := g.Observed.Cluster.EtcdMembers(); err != nil && len(snapshots) > 0 {
 		if len(lost) == 0 && len(empty) == len(members) {
-			return []model.Problem{{Host: model.Cluster, Summary: fmt.Sprintf("no etcd member has data, but there are snapshots of an earlier cluster on %s", model.Enumerate(snapshots)),
+			return []model.Problem{{Code: "etcd-only-snapshots", Host: model.Cluster, Summary: fmt.Sprintf("no etcd member has data, but there are snapshots of an earlier cluster on %s", model.Enumerate(snapshots)),
 				Hint: g.restoreHint(g.newestSnapshot()) + ". To install an empty cluster instead, " + acceptHint(inv, snapshots)}}
 		}
 		lost = empty
@@ -110,7 +110,7 @@ func (g Guard) missingEtcdData() []model.Problem {
 	if hint == "" {
 		hint = fmt.Sprintf("if the data was moved or its disk is not mounted, bring it back to %s and run `systemctl start etcd`", layout.MemberDirectory(inv))
 	}
-	return []model.Problem{{Host: model.Cluster, Summary: fmt.Sprintf("etcd's data is missing from %s on %s, and there is no quorum to copy it from", layout.MemberDirectory(inv), model.Enumerate(lost)),
+	return []model.Problem{{Code: "etcd-data-missing", Host: model.Cluster, Summary: fmt.Sprintf("etcd's data is missing from %s on %s, and there is no quorum to copy it from", layout.MemberDirectory(inv), model.Enumerate(lost)),
 		Hint: hint + ". Otherwise " + g.noQuorumHint(lost)}}
 }
 
@@ -148,7 +148,7 @@ func (g Guard) moveBackHints(hosts []string) string {
 func (g Guard) Protect(items []model.Item) model.Findings {
 	found := model.Findings{Problems: g.DataProblems()}
 	if members, err := g.Observed.Cluster.EtcdMembers(); err == nil && members.Quorum && g.HistoryUnchecked() {
-		found.Risks = []model.Problem{{Host: model.Cluster, Summary: "etcd's database could not be compared with its snapshots", Hint: "plan again; `journalctl -u etcd` on the members shows why etcd did not answer a read"}}
+		found.Risks = []model.Problem{{Code: "etcd-history-unknown", Host: model.Cluster, Summary: "etcd's database could not be compared with its snapshots", Hint: "plan again; `journalctl -u etcd` on the members shows why etcd did not answer a read"}}
 	}
 	for _, item := range items {
 		if item.Step.Resource.ID() != layout.EtcdUnit {

@@ -153,7 +153,7 @@ func (g Guard) CheckHistory(cluster fact.Set) (problems []model.Problem, checked
 	if back := g.moveBackHints(members); back != "" {
 		hint = back + ". Otherwise " + hint
 	}
-	return []model.Problem{{Host: model.Cluster, Summary: fmt.Sprintf("etcd's database has lost data that the snapshot %s on %s has: %s", newest.snapshot, newest.host, cause), Hint: hint}}, true
+	return []model.Problem{{Code: "etcd-data-lost", Host: model.Cluster, Summary: fmt.Sprintf("etcd's database has lost data that the snapshot %s on %s has: %s", newest.snapshot, newest.host, cause), Hint: hint}}, true
 }
 
 // HistoryUnchecked reports whether the hosts have snapshots that the plan could not compare

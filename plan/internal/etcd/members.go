@@ -75,8 +75,7 @@ func MemberChanges(v model.View) ([]membership.Change, []model.Problem) {
 	changes, refused := membership.Plan(memberHosts, found, component.Etcdctl(p.Inventory))
 	var problems []model.Problem
 	for _, r := range refused {
-		r.Host = cmp.Or(r.Host, model.Cluster)
-		problems = append(problems, model.Problem(r))
+		problems = append(problems, model.Problem{Code: r.Code, Host: cmp.Or(r.Host, model.Cluster), Summary: r.Summary, Hint: r.Hint})
 	}
 	problems = append(problems, withoutServers(p, changes, found)...)
 	if len(problems) > 0 {
@@ -109,7 +108,7 @@ func earlierCluster(memberHosts []membership.Host, found fact.EtcdMembers) []mod
 	var problems []model.Problem
 	for _, s := range memberHosts {
 		if s.Whose.ClusterID == answering {
-			problems = append(problems, model.Problem{Host: s.Host, Summary: fmt.Sprintf("its etcd still runs with the data of an earlier cluster; %s have formed a new cluster", model.Enumerate(hosts[most])),
+			problems = append(problems, model.Problem{Code: "etcd-earlier-cluster", Host: s.Host, Summary: fmt.Sprintf("its etcd still runs with the data of an earlier cluster; %s have formed a new cluster", model.Enumerate(hosts[most])),
 				Hint: fmt.Sprintf("first check which cluster has your objects. If this one does, keep it with `kinstall restore FILE -from %s`. Otherwise move its data aside on the host, which takes the earlier cluster's objects out of service, and apply again:\n%s", s.Host, membership.MoveAside(s.Directory))})
 		}
 	}
@@ -168,7 +167,7 @@ func withoutServers(p *model.Index, changes []membership.Change, found fact.Etcd
 	}
 	var problems []model.Problem
 	for _, host := range p.Elsewhere(inventory.RoleMaster) {
-		problems = append(problems, model.Problem{Host: host, Summary: "etcd's members change, and every API server needs the new list, but -limit excludes this host", Hint: "add the host to -limit, or run without -limit"})
+		problems = append(problems, model.Problem{Code: "etcd-limit", Host: host, Summary: "etcd's members change, and every API server needs the new list, but -limit excludes this host", Hint: "add the host to -limit, or run without -limit"})
 	}
 	return problems
 }
@@ -207,22 +206,22 @@ func guessMembers(v model.View) []model.Problem {
 		switch {
 		case !h.Has(inventory.RoleEtcd):
 			if WasMember(inv, facts) {
-				problems = append(problems, model.Problem{Host: h.Name, Summary: fmt.Sprintf("has etcd member data in %s but not the role `etcd`; etcd does not answer, so kinstall can't check whether the host is still a member", inv.Etcd.DataDir),
+				problems = append(problems, model.Problem{Code: "etcd-unknown-role", Host: h.Name, Summary: fmt.Sprintf("has etcd member data in %s but not the role `etcd`; etcd does not answer, so kinstall can't check whether the host is still a member", inv.Etcd.DataDir),
 					Hint: "give the host the role `etcd` again, and start etcd. Only if it was already removed from etcd, move its data aside on the host; if it is still a member, etcd loses a vote and possibly its latest data:\n" + membership.MoveAside(layout.MemberDirectory(inv))})
 			}
 		case LacksData(inv, facts):
 			if lived && inPlan && !hasHeldData(facts) { // missingEtcdData reports hosts that lost their data
-				problems = append(problems, model.Problem{Host: h.Name, Summary: fmt.Sprintf("has no etcd data (%s is missing) although the cluster has run before, and etcd does not answer", layout.MemberDirectory(inv)),
+				problems = append(problems, model.Problem{Code: "etcd-unknown-data", Host: h.Name, Summary: fmt.Sprintf("has no etcd data (%s is missing) although the cluster has run before, and etcd does not answer", layout.MemberDirectory(inv)),
 					Hint: "start the members that have their data. If the role `etcd` is new on this host, remove it until etcd answers. If `data_dir` was changed, change it back. If no member has data, restore a backup (`kinstall restore`); everything written since that backup is lost"})
 			}
 		case len(facts.Host.State.Resources) == 0 && model.Exists(facts, layout.MemberDirectory(inv)) && !model.Exists(facts, layout.BootstrapFile):
-			problems = append(problems, model.Problem{Host: h.Name, Summary: fmt.Sprintf("has leftover etcd data in %s, which the new cluster would start with", layout.MemberDirectory(inv)),
+			problems = append(problems, model.Problem{Code: "etcd-leftover-data", Host: h.Name, Summary: fmt.Sprintf("has leftover etcd data in %s, which the new cluster would start with", layout.MemberDirectory(inv)),
 				Hint: "check that this is the right machine, and that the earlier cluster is no longer in use: it loses this member. Then move the data aside on the host:\n" + membership.MoveAside(layout.MemberDirectory(inv))})
 		default:
 			other := initialClusterOf(facts, begun)
 			if other != "" && !said[other] {
 				said[other] = true
-				problems = append(problems, model.Problem{Host: h.Name, Summary: fmt.Sprintf("its etcd was bootstrapped with the members %s, but the inventory specifies %s; etcd does not answer", other, membersOf(begun)),
+				problems = append(problems, model.Problem{Code: "etcd-bootstrap-differs", Host: h.Name, Summary: fmt.Sprintf("its etcd was bootstrapped with the members %s, but the inventory specifies %s; etcd does not answer", other, membersOf(begun)),
 					Hint: fmt.Sprintf("revert the hosts' roles and addresses, and start etcd. If the other members are lost, keep this member's data with `%s`. Only if the first installation was interrupted, move the data aside on each member; the cluster then starts without any objects:\n%s",
 						model.RestoreCommand(p.Inventory, "-from", h.Name), membership.MoveAside(layout.MemberDirectory(inv)))})
 			}
@@ -262,7 +261,7 @@ func checkNewEtcdCluster(v model.View, begun map[string]bool) []model.Problem {
 	if !atWork || len(founders) == 0 || len(silent) == 0 {
 		return nil
 	}
-	return []model.Problem{{Host: model.Cluster, Summary: fmt.Sprintf("etcd does not answer, and %s can't be reached: if etcd's data is there, %s would create a second etcd cluster", model.Enumerate(silent), model.Enumerate(founders)),
+	return []model.Problem{{Code: "etcd-second-cluster", Host: model.Cluster, Summary: fmt.Sprintf("etcd does not answer, and %s can't be reached: if etcd's data is there, %s would create a second etcd cluster", model.Enumerate(silent), model.Enumerate(founders)),
 		Hint: fmt.Sprintf("bring %s back first. If it is lost permanently, restore a backup (`kinstall restore`); everything written since that backup is lost. If there never was a cluster, remove its role or its host block", model.Enumerate(silent))}}
 }
 

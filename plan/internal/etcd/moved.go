@@ -36,7 +36,7 @@ func movedMembers(p *model.Index, observed model.Observed) []model.Problem {
 	if 2*(len(members)-len(moved)) > len(members) {
 		return nil
 	}
-	return []model.Problem{{Host: model.Cluster, Summary: "etcd's members have new addresses, and etcd can't work with the old ones: " + strings.Join(moved, ", "),
+	return []model.Problem{{Code: "etcd-moved", Host: model.Cluster, Summary: "etcd's members have new addresses, and etcd can't work with the old ones: " + strings.Join(moved, ", "),
 		Hint: "move the cluster. This command saves the latest data of these members as a backup, restores it with the new addresses and updates all hosts:\n" +
 			model.RestoreCommand(p.Inventory, "-from", strings.Join(withData, ","))}}
 }

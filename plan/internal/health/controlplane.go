@@ -28,7 +28,7 @@ func (j *judge) defaultRBAC() {
 	for _, d := range j.found.RBAC {
 		switch {
 		case d.Pinned:
-			j.report(model.Cluster, fmt.Sprintf("the control plane lacks a permission: %s may not %s, and an API server would not restore that", d.Name, d.Denied),
+			j.report("rbac-defaults", model.Cluster, fmt.Sprintf("the control plane lacks a permission: %s may not %s, and an API server would not restore that", d.Name, d.Denied),
 				fmt.Sprintf("check your authorizers, or allow the API server to restore the role and then apply: `kubectl annotate --overwrite clusterrole,clusterrolebinding %s rbac.authorization.kubernetes.io/autoupdate=true`", d.Name))
 		case d.Denied != "":
 			defects = append(defects, fmt.Sprintf("ClusterRole or ClusterRoleBinding %s no longer grants %q", d.Name, d.Denied))
@@ -47,16 +47,16 @@ func (j *judge) defaultRBAC() {
 	const action = "restarts an API server, which restores the default roles and bindings"
 	servers := j.staticPods(layout.APIServerPod)
 	if i := slices.IndexFunc(servers, func(item *model.Item) bool { return item.Change.Changes() && item.Change.Action != resource.Verify }); i >= 0 {
-		j.reportRepair(model.Cluster, summary, servers[i], action)
+		j.reportRepair("rbac-defaults", model.Cluster, summary, servers[i], action)
 		return
 	}
 	for _, server := range servers {
 		if j.restartPod(server, layout.APIServerPod, "restart: it restores the default RBAC roles and bindings when it starts") {
-			j.reportRepair(model.Cluster, summary, server, action)
+			j.reportRepair("rbac-defaults", model.Cluster, summary, server, action)
 			return
 		}
 	}
-	j.report(model.Cluster, summary, "restart an API server, which restores the default roles and bindings: `pkill kube-apiserver` on a control-plane node")
+	j.report("rbac-defaults", model.Cluster, summary, "restart an API server, which restores the default roles and bindings: `pkill kube-apiserver` on a control-plane node")
 }
 
 // controllers reports a controller manager or scheduler that is running but does not do
@@ -77,10 +77,10 @@ func (j *judge) controllers() {
 		summary := fmt.Sprintf("%s runs but does not act: %s", c.Component, c.Evidence)
 		logs := fmt.Sprintf("`kubectl -n kube-system logs -l component=%s --tail 50`", c.Component)
 		if item := j.lastLeader(c); c.Lease && item != nil && j.restartPod(item, c.Component, "restart: it does not renew its Lease") {
-			j.reportRepair(model.Cluster, summary, item, "restarts it on "+item.Step.Host+". To find the cause first: "+logs)
+			j.reportRepair("controller-stalled", model.Cluster, summary, item, "restarts it on "+item.Step.Host+". To find the cause first: "+logs)
 			continue
 		}
-		j.report(model.Cluster, summary, "check its args in the inventory, and its log: "+logs)
+		j.report("controller-stalled", model.Cluster, summary, "check its args in the inventory, and its log: "+logs)
 	}
 }
 

@@ -62,7 +62,7 @@ func (j *judge) dnsService() {
 			return strings.HasPrefix(path, "spec.selector") || strings.HasPrefix(path, "spec.ports")
 		})
 		if rerouted && j.drifted(step) {
-			j.reportRepair(model.Cluster, "cluster DNS may fail: the selector or the ports of Service kube-system/kube-dns were changed", j.item(step), "restores them")
+			j.reportRepair("dns-service-changed", model.Cluster, "cluster DNS may fail: the selector or the ports of Service kube-system/kube-dns were changed", j.item(step), "restores them")
 		}
 		return
 	}
@@ -78,16 +78,16 @@ func (j *judge) dnsService() {
 	}
 	switch item := j.item(step); {
 	case otherServiceRange(inv, found):
-		j.unknown(model.Cluster, "cluster DNS and Service addresses", fmt.Sprintf("service_cidr in the inventory is %s, but Service kubernetes has the address %s", inv.Cluster.ServiceCIDR, found.APIAddress),
+		j.unknown("dns-unknown", model.Cluster, "cluster DNS and Service addresses", fmt.Sprintf("service_cidr in the inventory is %s, but Service kubernetes has the address %s", inv.Cluster.ServiceCIDR, found.APIAddress),
 			"set service_cidr back to the range that `kubectl get servicecidr` shows")
 	case found.Holder != "":
 		namespace, name, _ := strings.Cut(found.Holder, "/")
-		j.report(model.Cluster, summary+", and Service "+found.Holder+" has taken the address",
+		j.report("dns-service-missing", model.Cluster, summary+", and Service "+found.Holder+" has taken the address",
 			fmt.Sprintf("recreate that Service with another address, then apply. `kubectl -n %s get service %s -o yaml` saves its definition; its clients lose the old address", namespace, name))
 	case found.Refused != "":
-		j.report(model.Cluster, summary, "kinstall can't recreate the Service until the API server accepts the address: "+found.Refused)
+		j.report("dns-service-missing", model.Cluster, summary, "kinstall can't recreate the Service until the API server accepts the address: "+found.Refused)
 	case item != nil:
-		j.reportRepair(model.Cluster, summary, item, "recreates the Service with its address")
+		j.reportRepair("dns-service-missing", model.Cluster, summary, item, "recreates the Service with its address")
 	}
 }
 
@@ -104,9 +104,9 @@ func (j *judge) coreDNS() {
 	if j.found.DNSDenied != "" {
 		denied := summary + "its ServiceAccount may not " + j.found.DNSDenied
 		if item := j.firstChanged(dnsRoleID, dnsBindingID); item != nil {
-			j.reportRepair(model.Cluster, denied, item, "restores ClusterRole and ClusterRoleBinding system:coredns")
+			j.reportRepair("coredns-forbidden", model.Cluster, denied, item, "restores ClusterRole and ClusterRoleBinding system:coredns")
 		} else {
-			j.report(model.Cluster, denied, "check your authorizers: `kubectl auth can-i -A "+j.found.DNSDenied+" --as system:serviceaccount:kube-system:coredns` shows the reason")
+			j.report("coredns-forbidden", model.Cluster, denied, "check your authorizers: `kubectl auth can-i -A "+j.found.DNSDenied+" --as system:serviceaccount:kube-system:coredns` shows the reason")
 		}
 	}
 	// Ignore an authentication failure of CoreDNS if an API server or the pod's kubelet has
@@ -124,12 +124,12 @@ func (j *judge) coreDNS() {
 	podsStart := len(j.found.Webhooks)+len(j.found.RBAC)+len(j.found.Controllers)+len(j.found.Sandboxes)+len(LayerRepairs(j.Health)) == 0
 	item := j.item(model.NewStepID(model.Cluster, component.DNSDeployment))
 	if item == nil || item.Change.Action != resource.NoOp || !podsStart || !j.mayRestart {
-		j.report(model.Cluster, rejected, "when new pods can start, restart CoreDNS to give it new credentials: `kubectl -n kube-system rollout restart deployment coredns`")
+		j.report("coredns-credentials", model.Cluster, rejected, "when new pods can start, restart CoreDNS to give it new credentials: `kubectl -n kube-system rollout restart deployment coredns`")
 		return
 	}
 	item.Change.Action = resource.Restart
 	item.Change.Reasons = []resource.Reason{{Cause: resource.Drift, Text: "restart: its pods need new credentials for the API"}}
-	j.reportRepair(model.Cluster, rejected, item, "restarts CoreDNS, which gives it new credentials")
+	j.reportRepair("coredns-credentials", model.Cluster, rejected, item, "restarts CoreDNS, which gives it new credentials")
 }
 
 // firstChanged returns the first of these objects that the delta changes, or nil.
@@ -158,7 +158,7 @@ func DiffDNSService(v model.View, step model.Step) (*resource.Change, []model.Pr
 	change := &resource.Change{Action: resource.NoOp, Record: object.Remembered()}
 	switch {
 	case otherServiceRange(inv, found):
-		return change, []model.Problem{{Host: model.Cluster,
+		return change, []model.Problem{{Code: model.CodeDNSAddress, Host: model.Cluster,
 			Summary: fmt.Sprintf("Service kube-dns can't get the address %s: service_cidr is %s, but the cluster's service range begins with %s", dnsAddresses(inv)[0], inv.Cluster.ServiceCIDR, found.APIAddress),
 			Hint:    "set service_cidr back to the range that `kubectl get servicecidr` shows. Keep the Service: without it, pods have no DNS"}}
 	case found.Holder != "" || found.Refused != "": // judge.dnsService reports why the Service can't get its address

@@ -43,35 +43,35 @@ func Check(v model.View, items []model.Item, mayRestart bool) []model.HealthFind
 	j.dnsService()
 	j.coreDNS()
 	for _, api := range j.found.APIServices {
-		j.report(model.Cluster, fmt.Sprintf("APIService %s is unavailable, which breaks API discovery and the deletion of namespaces: %s", api.Name, api.Message),
+		j.report("apiservice-unavailable", model.Cluster, fmt.Sprintf("APIService %s is unavailable, which breaks API discovery and the deletion of namespaces: %s", api.Name, api.Message),
 			fmt.Sprintf("fix the pods behind its Service: %s. If the extension was uninstalled, remove the registration, and its API with it: `kubectl delete apiservice %s`", describeService(api.Service), api.Name))
 	}
 	for _, u := range j.found.Unchecked {
 		// Skip a check that depends only on unreachable nodes, because the plan already lists
 		// those.
 		if len(u.Nodes) == 0 || slices.ContainsFunc(u.Nodes, func(node string) bool { return v.Unreachable[node] == nil }) {
-			j.unknown(model.Cluster, u.What, u.Why, "fix the cause and run the command again")
+			j.unknown("check-failed", model.Cluster, u.What, u.Why, "fix the cause and run the command again")
 		}
 	}
 	if why := v.Observed.Cluster.EtcdError(); why != "" && !EtcdStopped(v) {
-		j.unknown(model.Cluster, "etcd", why, "kinstall connects to etcd through SSH, with a certificate from the etcd CA in pki/; `journalctl -u etcd` on a member shows rejected connections")
+		j.unknown("etcd-unknown", model.Cluster, "etcd", why, "kinstall connects to etcd through SSH, with a certificate from the etcd CA in pki/; `journalctl -u etcd` on a member shows rejected connections")
 	}
 	j.verifyUnusable()
 	return j.Health
 }
 
-func (j *judge) report(host, summary, hint string) {
-	j.Health = append(j.Health, model.HealthFinding{Host: host, Summary: summary, Hint: hint})
+func (j *judge) report(code, host, summary, hint string) {
+	j.Health = append(j.Health, model.HealthFinding{Code: code, Host: host, Summary: summary, Hint: hint})
 }
 
 // reportRepair reports a defect that the given step repairs. The hint is the apply command followed
 // by the text in action, such as "restarts CoreDNS".
-func (j *judge) reportRepair(host, summary string, step *model.Item, action string) {
-	j.Health = append(j.Health, model.HealthFinding{Host: host, Summary: summary, Hint: "`kinstall apply " + j.Plan.Inventory.Path + "` " + action, Repair: step.Step.ID()})
+func (j *judge) reportRepair(code, host, summary string, step *model.Item, action string) {
+	j.Health = append(j.Health, model.HealthFinding{Code: code, Host: host, Summary: summary, Hint: "`kinstall apply " + j.Plan.Inventory.Path + "` " + action, Repair: step.Step.ID()})
 }
 
-func (j *judge) unknown(host, what, why, hint string) {
-	j.Health = append(j.Health, model.HealthFinding{Host: host, Summary: "could not check " + what + ": " + why, Hint: hint, Unknown: true})
+func (j *judge) unknown(code, host, what, why, hint string) {
+	j.Health = append(j.Health, model.HealthFinding{Code: code, Host: host, Summary: "could not check " + what + ": " + why, Hint: hint, Unknown: true})
 }
 
 // item returns the delta's item for a step, or nil. The index of all items is large, so
@@ -94,7 +94,7 @@ func (j *judge) webhooks() {
 		if w.Labels != "" {
 			affected += " with the labels " + w.Labels
 		}
-		j.report(model.Cluster, fmt.Sprintf("%s can't be created, for example in namespace %s: webhook %s of %s %s fails: %s", affected, w.Namespace, w.Name, w.Kind, w.Configuration, w.Cause),
+		j.report("webhook-fails", model.Cluster, fmt.Sprintf("%s can't be created, for example in namespace %s: webhook %s of %s %s fails: %s", affected, w.Namespace, w.Name, w.Kind, w.Configuration, w.Cause),
 			fmt.Sprintf("%s. To skip the webhook's checks until then, set failurePolicy to Ignore: `kubectl edit %s`", hint, object))
 	}
 }

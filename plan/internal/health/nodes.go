@@ -53,7 +53,7 @@ func (j *judge) nodes() {
 	for _, host := range j.Plan.HostNames {
 		facts := j.Observed.Facts(host)
 		if tools, _ := facts.Condition(PodViewToolsQuery); len(tools) > 0 {
-			j.unknown(host, "the pod network", "the host has no "+model.Enumerate(tools), "install the packages bash and util-linux")
+			j.unknown("pod-network-unknown", host, "the pod network", "the host has no "+model.Enumerate(tools), "install the packages bash and util-linux")
 		}
 		if lines, _ := facts.Condition(LayersQuery); len(lines) > 0 {
 			j.missingLayers(host, lines[0])
@@ -78,7 +78,7 @@ func (j *judge) nodes() {
 			if cause := fact.Hint(s.Message); cause != "" && !strings.HasSuffix(cause, " is missing") {
 				hint = cause + ". " + hint
 			}
-			j.report(s.Node, fmt.Sprintf("new pods can't start: the sandbox of pod %s/%s fails: %s", s.Namespace, s.Pod, s.Message),
+			j.report("sandbox-fails", s.Node, fmt.Sprintf("new pods can't start: the sandbox of pod %s/%s fails: %s", s.Namespace, s.Pod, s.Message),
 				fmt.Sprintf("%s. `kubectl cordon %s` sends new pods to other nodes until it is fixed", hint, s.Node))
 		}
 	}
@@ -91,18 +91,18 @@ func (j *judge) missingLayers(host, line string) {
 	count, directory, known := strings.Cut(line, " ")
 	if !known {
 		if unit, err := j.Observed.Facts(host).Unit(layout.ContainerdUnit); err == nil && unit.Running() {
-			j.unknown(host, "the image layers", "containerd does not answer", "`journalctl -u containerd` on the node shows why")
+			j.unknown("image-layers-unknown", host, "the image layers", "containerd does not answer", "`journalctl -u containerd` on the node shows why")
 		}
 		return
 	}
 	summary := fmt.Sprintf("new pods can't start: image layers were deleted from %s (%s missing)", directory, count)
 	item := j.item(model.NewStepID(host, resource.Image{Reference: j.Plan.Inventory.Runtime.SandboxImage}.ID()))
 	if item == nil || item.Change.Action == resource.Deferred || !j.mayRestart {
-		j.report(host, summary, "see docs/guides/status.md#deleted-image-layers")
+		j.report("image-layers-missing", host, summary, "see docs/guides/status.md#deleted-image-layers")
 		return
 	}
 	item.Change.RepairLayers()
-	j.reportRepair(host, summary, item, "makes containerd unpack them again. It stops no container; to replace the running ones, which have lost files, `kubectl drain "+host+"` afterwards")
+	j.reportRepair("image-layers-missing", host, summary, item, "makes containerd unpack them again. It stops no container; to replace the running ones, which have lost files, `kubectl drain "+host+"` afterwards")
 	if gate := j.item(model.NewStepID(model.Cluster, component.UsableGate)); gate != nil {
 		gate.Step.After = model.SortedIDs(append([]model.StepID{item.Step.ID()}, gate.Step.After...))
 	}

@@ -56,6 +56,7 @@ type Unusable struct {
 	Step model.StepID // the node, or the cluster DNS Deployment
 	Text string
 	Hint string
+	Code string // see model.Problem
 }
 
 // String returns the text, prefixed with the node or component that it concerns.
@@ -112,8 +113,8 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 			complete = false
 			continue
 		}
-		say := func(hint, format string, args ...any) {
-			all = append(all, Unusable{model.NewStepID(model.Cluster, resource.Node{Name: h.Name}.ID()), fmt.Sprintf(format, args...), hint})
+		say := func(code, hint, format string, args ...any) {
+			all = append(all, Unusable{Code: code, Step: model.NewStepID(model.Cluster, resource.Node{Name: h.Name}.ID()), Text: fmt.Sprintf(format, args...), Hint: hint})
 		}
 		pod, view := on[h.Name], views[h.Name]
 		var unreached []string
@@ -126,21 +127,21 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 		}
 		switch trouble := found.Trouble(); {
 		case trouble != "":
-			say(fact.Hint(trouble), "%s", trouble)
+			say("node-unhealthy", fact.Hint(trouble), "%s", trouble)
 		case pod.Name == "":
-			say("", "no pod starts there: %s has no pod on this node", component.CheckPods)
+			say("no-check-pod", "", "no pod starts there: %s has no pod on this node", component.CheckPods)
 		case pod.Address == "" && pod.Trouble == "":
-			say("", "pods don't start there: %s waits for its sandbox", pod.Name)
+			say("pods-dont-start", "", "pods don't start there: %s waits for its sandbox", pod.Name)
 		case pod.Address == "":
-			say(fact.Hint(pod.Trouble), "pods don't start there: %s", pod.Trouble)
+			say("pods-dont-start", fact.Hint(pod.Trouble), "pods don't start there: %s", pod.Trouble)
 		case len(unreached) > 0:
-			say(droppedHint(inv), "pods there can't reach pods on %s", strings.Join(unreached, ", "))
+			say("pods-cant-reach-pods", droppedHint(inv), "pods there can't reach pods on %s", strings.Join(unreached, ", "))
 		case served && view.API == fact.Silent:
-			say(droppedHint(inv), "pods there can't reach the API at its service address")
+			say("pods-cant-reach-api", droppedHint(inv), "pods there can't reach the API at its service address")
 		case served && available && !service.Wrong && view.DNS == fact.Silent:
-			say(droppedHint(inv), "pods there get no answer from cluster DNS")
+			say("pods-cant-reach-dns", droppedHint(inv), "pods there get no answer from cluster DNS")
 		case served && view.API == fact.Answers && view.Host == fact.Silent:
-			say(fmt.Sprintf("a host without a default route needs a route to the service network: run `ip route add %s dev %s`, and add the route to the host's network configuration",
+			say("host-cant-reach-services", fmt.Sprintf("a host without a default route needs a route to the service network: run `ip route add %s dev %s`, and add the route to the host's network configuration",
 				inv.Cluster.ServiceCIDR, cmp.Or(o.Hosts[h.Name].Facts.Host.Interface, "INTERFACE")),
 				"processes on the host can't reach the API at its service address, although its pods can")
 		}
@@ -153,7 +154,7 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 				break
 			}
 		}
-		all = append(all, Unusable{model.NewStepID(model.Cluster, component.DNSDeployment), text, hint})
+		all = append(all, Unusable{Code: "dns-not-ready", Step: model.NewStepID(model.Cluster, component.DNSDeployment), Text: text, Hint: hint})
 	}
 	return all
 }

@@ -53,7 +53,7 @@ func Holders(p *model.Index, observed model.Observed) (holders []keyring.Holder,
 		}
 		ring, exists, seen, err := resource.FoundKeyring(o.Facts, layout.EncryptionFile)
 		if err != nil && !errors.Is(err, fact.ErrNotObserved) {
-			problems = append(problems, model.Problem{Host: h.Name, Summary: err.Error(), Hint: ""})
+			problems = append(problems, model.Problem{Code: "encryption-config-unreadable", Host: h.Name, Summary: err.Error()})
 		}
 		holder := keyring.Holder{Host: h.Name, Ring: ring, Exists: exists, Seen: seen}
 		if manifest, err := o.Facts.File(layout.ManifestPath(layout.APIServerPod)); err == nil && manifest.Exists {
@@ -123,7 +123,7 @@ func lostKeys(p *model.Index, holders []keyring.Holder, changes []keyring.Change
 		}
 	}
 	if missing {
-		return []model.Problem{{Host: model.Cluster, Summary: layout.EncryptionFile + ", which holds the API servers' encryption keys, is missing on every control-plane node",
+		return []model.Problem{{Code: "encryption-config-missing", Host: model.Cluster, Summary: layout.EncryptionFile + ", which holds the API servers' encryption keys, is missing on every control-plane node",
 			Hint: "restore the file from a backup before any API server restarts"}}
 	}
 	for _, key := range all {
@@ -136,10 +136,10 @@ func lostKeys(p *model.Index, holders []keyring.Holder, changes []keyring.Change
 		switch {
 		case !exists && given:
 		case !exists:
-			problems = append(problems, model.Problem{Host: model.Operator, Summary: fmt.Sprintf("%s is missing, but the API server of %s uses the %s", name, user[key], key),
+			problems = append(problems, model.Problem{Code: "encryption-key-missing", Host: model.Operator, Summary: fmt.Sprintf("%s is missing, but the API server of %s uses the %s", name, user[key], key),
 				Hint: fmt.Sprintf("restore the file from a backup. Or create it, readable only by you, with the `secret` value of %s in %s on %s", key.Name, layout.EncryptionFile, user[key])})
 		case file.Fingerprint != key.Fingerprint:
-			problems = append(problems, model.Problem{Host: model.Operator, Summary: fmt.Sprintf("%s differs from the %s that the API server of %s uses", name, key, user[key]),
+			problems = append(problems, model.Problem{Code: "encryption-key-differs", Host: model.Operator, Summary: fmt.Sprintf("%s differs from the %s that the API server of %s uses", name, key, user[key]),
 				Hint: "restore the previous file, and give the new key a different name (encryption.key)"})
 		}
 	}
@@ -158,7 +158,7 @@ func duplicateKMSProblems(changes []keyring.Change) []model.Problem {
 				}
 			}
 			if len(lists) > 1 {
-				return []model.Problem{{Host: model.Cluster, Summary: fmt.Sprintf("the resources that the %s encrypts can't be changed individually: a plugin may appear in only one key list", key),
+				return []model.Problem{{Code: "encryption-kms-resources", Host: model.Cluster, Summary: fmt.Sprintf("the resources that the %s encrypts can't be changed individually: a plugin may appear in only one key list", key),
 					Hint: "switch to the secretbox provider and apply; then switch back to the plugin with all resources. Removing the encryption block instead would store them as plaintext in between"}}
 			}
 		}
@@ -171,7 +171,7 @@ func duplicateKMSProblems(changes []keyring.Change) []model.Problem {
 func withoutKeys(p *model.Index) []model.Problem {
 	var problems []model.Problem
 	for _, host := range p.Elsewhere(inventory.RoleMaster) {
-		problems = append(problems, model.Problem{Host: host, Summary: "the encryption keys change, and every API server needs them, but -limit excludes this host", Hint: "add the host to -limit, or run without -limit"})
+		problems = append(problems, model.Problem{Code: "encryption-limit", Host: host, Summary: "the encryption keys change, and every API server needs them, but -limit excludes this host", Hint: "add the host to -limit, or run without -limit"})
 	}
 	return problems
 }

@@ -172,9 +172,9 @@ func pkiProblem(p *model.Index, relations map[string]keyset.Relation, foreign, r
 	}
 	switch {
 	case len(p.PKI.Keys) == 0:
-		return &model.Problem{Host: model.Operator, Summary: fmt.Sprintf("%s is missing or empty, but the cluster %q is already installed", inv.PKI.Dir, inv.Cluster.Name), Hint: hint}
+		return &model.Problem{Code: "pki-missing", Host: model.Operator, Summary: fmt.Sprintf("%s is missing or empty, but the cluster %q is already installed", inv.PKI.Dir, inv.Cluster.Name), Hint: hint}
 	case foreign:
-		return &model.Problem{Host: model.Operator, Summary: fmt.Sprintf("%s belongs to another cluster: the hosts of %q use different CAs", inv.PKI.Dir, inv.Cluster.Name),
+		return &model.Problem{Code: "pki-other-cluster", Host: model.Operator, Summary: fmt.Sprintf("%s belongs to another cluster: the hosts of %q use different CAs", inv.PKI.Dir, inv.Cluster.Name),
 			Hint: "check the hosts' addresses and pki.dir in the inventory. If they are right:\n" + hint}
 	}
 	var differences []string
@@ -183,7 +183,7 @@ func pkiProblem(p *model.Index, relations map[string]keyset.Relation, foreign, r
 			keyset.Missing: " is missing or incomplete", keyset.Older: " has been rotated or renewed since", keyset.Unrelated: " is not the one that the cluster uses",
 		}[relations[name]])
 	}
-	return &model.Problem{Host: model.Operator, Summary: fmt.Sprintf("%s is older than the cluster's: %s", inv.PKI.Dir, strings.Join(differences, "; ")), Hint: hint}
+	return &model.Problem{Code: "pki-outdated", Host: model.Operator, Summary: fmt.Sprintf("%s is older than the cluster's: %s", inv.PKI.Dir, strings.Join(differences, "; ")), Hint: hint}
 }
 
 // CheckInUse reports hosts that belong to another cluster with the same name. It also reports
@@ -195,7 +195,7 @@ func CheckInUse(p *model.Index, observed model.Observed, record keyset.Record) [
 		for _, name := range []string{layout.AuthorityKubernetes, layout.AuthorityEtcd} {
 			trusted := trustedKeys(p, observed.Hosts[host].Facts, name)
 			if len(trusted) > 0 && !keyset.Overlap(trusted, p.PKI.Keys[name].Trusted) && !keyset.Overlap(trusted, record.Retired) {
-				problems = append(problems, model.Problem{Host: host, Summary: fmt.Sprintf("belongs to another cluster that is also called %q: it trusts a different %s CA", p.Inventory.Cluster.Name, name),
+				problems = append(problems, model.Problem{Code: "host-other-ca", Host: host, Summary: fmt.Sprintf("belongs to another cluster that is also called %q: it trusts a different %s CA", p.Inventory.Cluster.Name, name),
 					Hint: "check its address. To move the machine, first remove it from that cluster with `kinstall reset -host`, which deletes its data"})
 				break
 			}
@@ -221,7 +221,7 @@ func checkRetiredEncryptionKey(p *model.Index, observed model.Observed, record k
 		}
 	}
 	latest := selected[len(selected)-1]
-	return []model.Problem{{Host: model.Cluster, Summary: fmt.Sprintf("encryption.key is %q, a retired key: the cluster has replaced it with %q", wanted, latest),
+	return []model.Problem{{Code: "encryption-key-retired", Host: model.Cluster, Summary: fmt.Sprintf("encryption.key is %q, a retired key: the cluster has replaced it with %q", wanted, latest),
 		Hint: fmt.Sprintf("this inventory is probably outdated: update it, or set key = %q. To rotate again, choose a name that was never used", latest)}}
 }
 

@@ -33,7 +33,7 @@ func Stored(p *model.Index, holders []keyring.Holder, observed model.Observed) (
 		}
 		if found.WrongKey != "" {
 			file := component.EncryptionKeyName(p.Inventory, resource.KeyOf([]byte(found.WrongKey)).Name)
-			problems = append(problems, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("%s in etcd can't be decrypted: they were encrypted with a different key that has the same name as %s", name, file),
+			problems = append(problems, model.Problem{Code: "stored-key-differs", Host: model.Cluster, Summary: fmt.Sprintf("%s in etcd can't be decrypted: they were encrypted with a different key that has the same name as %s", name, file),
 				Hint: "restore a backup that was made with the current key. Everything written since that backup is lost:\n" + model.RestoreCommand(p.Inventory, "BACKUP")})
 			continue
 		}
@@ -47,7 +47,7 @@ func Stored(p *model.Index, holders []keyring.Holder, observed model.Observed) (
 				ok = ok && len(p.Keyring) > 0 && (key.KMS() || key.Fingerprint != "")
 			}
 			if !ok {
-				problems = append(problems, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("%s are stored in etcd %s, which no API server has", name, keyring.StoredUnder(prefix)),
+				problems = append(problems, model.Problem{Code: "stored-key-missing", Host: model.Cluster, Summary: fmt.Sprintf("%s are stored in etcd %s, which no API server has", name, keyring.StoredUnder(prefix)),
 					Hint: ProvideHint(p, stored, "BACKUP") + ". Then run:\nkinstall apply " + model.ShellWord(p.Inventory.Path)})
 				continue
 			}

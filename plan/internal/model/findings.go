@@ -9,6 +9,7 @@ import (
 
 // DestructiveChange is an effect of a delta that the user must see before confirming it.
 type DestructiveChange struct {
+	Code    string // see Problem
 	Impact  inventory.Impact
 	Summary string // a full sentence that names the hosts or objects
 	Hint    string // how to avoid the effect or prepare for it; may be empty
@@ -16,17 +17,18 @@ type DestructiveChange struct {
 
 // DestructiveFor returns one DestructiveChange. Its summary is the format string with all
 // subjects, such as host names, in place of %s. It returns nil if there are no subjects.
-func DestructiveFor(subjects []string, impact inventory.Impact, format, hint string) []DestructiveChange {
+func DestructiveFor(code string, subjects []string, impact inventory.Impact, format, hint string) []DestructiveChange {
 	if len(subjects) == 0 {
 		return nil
 	}
-	return []DestructiveChange{{impact, fmt.Sprintf(format, strings.Join(subjects, ", ")), hint}}
+	return []DestructiveChange{{Code: code, Impact: impact, Summary: fmt.Sprintf(format, strings.Join(subjects, ", ")), Hint: hint}}
 }
 
 // HealthFinding is a defect of the running cluster, or a check that could not run. Unlike a
 // Problem, it does not block an apply, because the apply may fix the defect.
 type HealthFinding struct {
-	Host    string `json:"host"` // or "(cluster)"
+	Code    string `json:"code,omitempty"` // see Problem
+	Host    string `json:"host"`           // or "(cluster)"
 	Summary string `json:"summary"`
 	Hint    string `json:"hint,omitempty"`
 	// True if the check could not run. The summary says why.
@@ -34,11 +36,6 @@ type HealthFinding struct {
 	// Repair is the step of this plan that repairs the defect, if there is one.
 	Repair StepID `json:"repair,omitempty"`
 }
-
-// This file enforces inventory.ChangeRules, which define the settings that can't change or that
-// cause harm when they change. The functions in settings_*.go read the current value of each
-// setting from the hosts and the API. They need no copy of the previous inventory, so they work
-// from any directory and on clusters that earlier versions of kinstall installed.
 
 // Disruption is a setting change that apply makes although it can cause harm.
 type Disruption struct {
@@ -50,10 +47,21 @@ type Disruption struct {
 
 // Problem is a finding that must be fixed before the plan can be applied.
 type Problem struct {
+	// Code names the type of problem. Users search for it and CI jobs test it, so it never changes.
+	// docs/guides/troubleshooting.md lists all codes.
+	Code    string `json:"code,omitempty"`
 	Host    string `json:"host"`
+	Step    StepID `json:"step,omitempty"` // the step that the problem concerns, if any
 	Summary string `json:"summary"`
 	Hint    string `json:"hint,omitempty"`
 }
+
+// These codes are compared by another package than the one that reports them.
+const (
+	CodeStepRefused  = "step-refused"      // the resource of Problem.Step can't be compared or changed
+	CodeOtherCluster = "other-cluster"     // the host's state file has another cluster's name
+	CodeDNSAddress   = "dns-address-range" // the DNS address is outside the cluster's service range
+)
 
 // Findings is what a stage of planning reports to the user.
 type Findings struct {

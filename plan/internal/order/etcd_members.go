@@ -72,7 +72,7 @@ func (g *Graph) changeMembers() {
 		step.After = model.SortedIDs(slices.DeleteFunc(slices.Concat(after, last), func(id model.StepID) bool { return id == "" }))
 		change, err := step.Resource.Diff(g.Observed.Facts(step.Host))
 		if err != nil {
-			g.Problems = append(g.Problems, model.Problem{Host: step.Host, Summary: err.Error(), Hint: ""})
+			g.Problems = append(g.Problems, model.Problem{Code: model.CodeStepRefused, Host: step.Host, Step: step.ID(), Summary: err.Error()})
 			continue
 		}
 		steps = append(steps, model.Item{Step: &step, Change: &change})

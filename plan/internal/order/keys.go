@@ -141,7 +141,7 @@ func (k *keyOrder) put(host string, r resource.Resource) {
 	step.After = model.SortedIDs(step.After)
 	change, err := r.Diff(k.graph.Observed.Facts(host))
 	if err != nil {
-		k.graph.Problems = append(k.graph.Problems, model.Problem{Host: host, Summary: err.Error(), Hint: ""})
+		k.graph.Problems = append(k.graph.Problems, model.Problem{Code: model.CodeStepRefused, Host: host, Step: step.ID(), Summary: err.Error()})
 		return
 	}
 	k.steps = append(k.steps, model.Item{Step: &step, Change: &change})

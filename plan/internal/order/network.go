@@ -65,7 +65,7 @@ func (g *Graph) newHandover(reroutes bool) *handover {
 		case g.Unreachable[row.Host] != nil && !reroutes:
 			// The unreachable host is not a problem, because the routes to it do not change.
 		case g.Unreachable[row.Host] != nil:
-			g.Problems = append(g.Problems, model.Problem{Host: row.Host, Summary: "can't be reached, and the pod network changes: its pods would lose their connection to other hosts' pods",
+			g.Problems = append(g.Problems, model.Problem{Code: "network-change-unreachable", Host: row.Host, Summary: "can't be reached, and the pod network changes: its pods would lose their connection to other hosts' pods",
 				Hint: "make the host reachable, or remove it from the inventory; with -limit, only the hosts that you name are changed"})
 		default:
 			h.hosts = append(h.hosts, row.Host)

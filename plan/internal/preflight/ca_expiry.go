@@ -19,6 +19,17 @@ import (
 // help, because they can't outlive their CA. The last parameter names the CA that the plan rotates,
 // if any.
 func CheckCAExpiry(p *model.Index, observed model.Observed, rotating string) []model.Problem {
+	return expiringCAs(p, observed, rotating, func(ca string) string {
+		return ", and with it the certificates that it signed: " + strings.Join(signedBy(p, ca), ", ")
+	})
+}
+
+// ExpiringCAs is like CheckCAExpiry, but does not list the affected certificates.
+func ExpiringCAs(p *model.Index, observed model.Observed, rotating string) []model.Problem {
+	return expiringCAs(p, observed, rotating, func(string) string { return "" })
+}
+
+func expiringCAs(p *model.Index, observed model.Observed, rotating string, effect func(ca string) string) []model.Problem {
 	now, ok := LocalTime(p, observed)
 	if !ok {
 		return nil
@@ -47,8 +58,8 @@ func CheckCAExpiry(p *model.Index, observed model.Observed, rotating string) []m
 		if a.Remote || !a.SelfSigned() {
 			hint = fmt.Sprintf("get a new CA certificate for the same key, and replace %s/%s-ca.crt with it: the certificates that the CA signed stay valid, and apply copies the new one to the hosts", p.Inventory.PKI.Dir, a.Name)
 		}
-		problems = append(problems, model.Problem{Host: model.Operator,
-			Summary: fmt.Sprintf("the CA %q %s, and with it the certificates that it signed: %s", a.Name, when, strings.Join(signedBy(p, a.Name), ", ")),
+		problems = append(problems, model.Problem{Code: "ca-expires", Host: model.Operator,
+			Summary: fmt.Sprintf("the CA %q %s%s", a.Name, when, effect(a.Name)),
 			Hint:    hint})
 	}
 	return problems

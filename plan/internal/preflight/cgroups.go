@@ -26,6 +26,6 @@ func checkCgroups(inv *inventory.Inventory, host inventory.Host, o model.Observa
 	if !refuses {
 		return nil
 	}
-	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("uses cgroup v1, on which kubelet %s would refuse to start", minor),
+	return []model.Problem{{Code: "cgroup-v1", Host: host.Name, Summary: fmt.Sprintf("uses cgroup v1, on which kubelet %s would refuse to start", minor),
 		Hint: "boot the host with the kernel parameter systemd.unified_cgroup_hierarchy=1; or, to keep the deprecated cgroup v1, set " + allow}}
 }

@@ -28,12 +28,12 @@ func CheckClocks(p *model.Index, observed model.Observed, unreachable map[string
 		}
 		least, most = min(least, skew), max(most, skew)
 		if skew.Abs() > limit {
-			problems = append(problems, model.Problem{Host: name, Summary: fmt.Sprintf("its clock is off by %s (allowed: %s)", skew.Abs().Round(10*time.Millisecond), limit),
+			problems = append(problems, model.Problem{Code: "host-clock", Host: name, Summary: fmt.Sprintf("its clock is off by %s (allowed: %s)", skew.Abs().Round(10*time.Millisecond), limit),
 				Hint: "synchronise it (timedatectl set-ntp true); certificates and etcd leases depend on it"})
 		}
 	}
 	if asked > 1 && len(problems) == asked && most-least <= limit {
-		return []model.Problem{{Host: model.Operator, Summary: fmt.Sprintf("the clock of this machine is off by %s: the clocks of all %d hosts agree with each other", most.Abs().Round(10*time.Millisecond), asked),
+		return []model.Problem{{Code: "workstation-clock", Host: model.Operator, Summary: fmt.Sprintf("the clock of this machine is off by %s: the clocks of all %d hosts agree with each other", most.Abs().Round(10*time.Millisecond), asked),
 			Hint: "synchronise this machine's clock; it determines the validity period of the certificates that kinstall signs"}}
 	}
 	return problems

@@ -174,7 +174,7 @@ func serviceRoute() HostCondition {
 			return []string{p.Inventory.Cluster.ServiceCIDR.Addr().Next().String()}
 		},
 		evaluate: func(p *model.Index, host inventory.Host, _ []string, facts fact.Host) []model.Problem {
-			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("has no route to the service network %s: it has no default route", p.Inventory.Cluster.ServiceCIDR),
+			return []model.Problem{{Code: "no-service-route", Host: host.Name, Summary: fmt.Sprintf("has no route to the service network %s: it has no default route", p.Inventory.Cluster.ServiceCIDR),
 				Hint: fmt.Sprintf("add a route, and also add it to the host's network configuration so that it survives a reboot:\nip route add %s dev %s", p.Inventory.Cluster.ServiceCIDR, facts.Interface)}}
 		},
 	}
@@ -211,7 +211,7 @@ func CheckConnectivity(p *model.Index, observed model.Observed, unreachable map[
 		facts, _ := observed.Learnt(h.Name)
 		if c == nil || len(c.ports) == 0 {
 			if keepsPods(p.Inventory, h, facts) {
-				problems = append(problems, model.Problem{Host: h.Name, Summary: fmt.Sprintf("ufw blocks pods from port %d (the API server)", layout.APIServerPort), Hint: openPortHint(p.Inventory, h, facts)})
+				problems = append(problems, model.Problem{Code: "firewall-blocks-pods", Host: h.Name, Summary: fmt.Sprintf("ufw blocks pods from port %d (the API server)", layout.APIServerPort), Hint: openPortHint(p.Inventory, h, facts)})
 			}
 			continue
 		}
@@ -225,7 +225,7 @@ func CheckConnectivity(p *model.Index, observed model.Observed, unreachable map[
 		if len(c.from) < len(tried[h.Name]) {
 			who = model.Enumerate(c.from) + " can't"
 		}
-		problems = append(problems, model.Problem{Host: h.Name, Summary: fmt.Sprintf("is behind a firewall: %s connect to port %s", who, model.Enumerate(c.ports)), Hint: openPortHint(p.Inventory, h, facts)})
+		problems = append(problems, model.Problem{Code: "firewall-blocks-hosts", Host: h.Name, Summary: fmt.Sprintf("is behind a firewall: %s connect to port %s", who, model.Enumerate(c.ports)), Hint: openPortHint(p.Inventory, h, facts)})
 	}
 	return problems
 }

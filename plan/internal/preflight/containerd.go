@@ -53,7 +53,7 @@ func checkContainerdImport(p *model.Index, host inventory.Host, o model.Observat
 		return nil
 	}
 	return []model.Problem{{
-		Host: host.Name, Summary: fmt.Sprintf("the import of drop-ins was removed from %s, and restoring it would make containerd read %s", config.Path, model.Enumerate(files)),
+		Code: "drop-ins-import-removed", Host: host.Name, Summary: fmt.Sprintf("the import of drop-ins was removed from %s, and restoring it would make containerd read %s", config.Path, model.Enumerate(files)),
 		Hint: "remove the drop-ins that you don't need. To use drop-ins, add this line to runtime.settings, or set an empty list to ignore them:\n" + importSetting,
 	}}
 }
@@ -77,7 +77,7 @@ func containerdRisks(p *model.Index, host inventory.Host, o model.Observation) [
 		return nil
 	}
 	return []model.Problem{{
-		Host: host.Name, Summary: fmt.Sprintf("containerd ignores %s, because kinstall does not activate drop-ins that it finds on a host", model.Enumerate(files)),
+		Code: "drop-ins-ignored", Host: host.Name, Summary: fmt.Sprintf("containerd ignores %s, because kinstall does not activate drop-ins that it finds on a host", model.Enumerate(files)),
 		Hint: "remove the drop-ins that you don't need. To use drop-ins, add this line to runtime.settings:\n" + importSetting,
 	}}
 }
@@ -179,7 +179,7 @@ func overriddenSettings(inv *inventory.Inventory, host inventory.Host, lines []s
 	for _, file := range slices.Sorted(maps.Keys(overridden)) {
 		slices.Sort(overridden[file])
 		risks = append(risks, model.Problem{
-			Host: host.Name, Summary: fmt.Sprintf("%s overrides %s of containerd's configuration", file, model.Enumerate(slices.Compact(overridden[file]))),
+			Code: "drop-in-overrides", Host: host.Name, Summary: fmt.Sprintf("%s overrides %s of containerd's configuration", file, model.Enumerate(slices.Compact(overridden[file]))),
 			Hint: "set the same values in the drop-in and in the inventory. nvidia-ctk copies settings into its drop-in, so run it again after the apply, and restart containerd",
 		})
 	}

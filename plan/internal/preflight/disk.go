@@ -59,7 +59,7 @@ done`,
 			Script: beforeInstall + `lsattr -d /etc /etc/hosts /etc/fstab /etc/passwd /etc/shadow /etc/group /etc/gshadow /usr/local/bin | sed -n 's/^[^ ]*[ia][^ ]* //p'`,
 			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 				return []model.Problem{{
-					Host: host.Name, Summary: fmt.Sprintf("chattr protects %s from changes, even by root", model.Enumerate(lines)),
+					Code: "immutable-file", Host: host.Name, Summary: fmt.Sprintf("chattr protects %s from changes, even by root", model.Enumerate(lines)),
 					Hint: "remove the protection, at least until the installation is complete:\nchattr -i -a " + strings.Join(lines, " "),
 				}}
 			},
@@ -133,7 +133,7 @@ func judgePressure(p *model.Index, host inventory.Host, lines []string, _ fact.H
 		}
 		said[match[3]] = true
 		found = append(found, model.Problem{
-			Host: host.Name, Summary: fmt.Sprintf("the file system %s, which contains %s, has %.0f %% of its %s free; below %d %% the kubelet evicts pods", match[3], check.of, free/all*100, check.what, check.least),
+			Code: "disk-eviction", Host: host.Name, Summary: fmt.Sprintf("the file system %s, which contains %s, has %.0f %% of its %s free; below %d %% the kubelet evicts pods", match[3], check.of, free/all*100, check.what, check.least),
 			Hint: "free up disk space or inodes, or set `evictionHard` in the kubelet's settings",
 		})
 	}
@@ -161,7 +161,7 @@ func judgeMounts(p *model.Index, host inventory.Host, lines []string, _ fact.Hos
 		} {
 			if option.wrong && slices.Contains(options, option.name) {
 				found = append(found, model.Problem{
-					Host: host.Name, Summary: fmt.Sprintf("%s, which contains %s, %s", mount, path.Clean(places[i].path), option.text),
+					Code: "mount-options", Host: host.Name, Summary: fmt.Sprintf("%s, which contains %s, %s", mount, path.Clean(places[i].path), option.text),
 					Hint: fmt.Sprintf("remount it and update /etc/fstab, or give %s its own file system:\nmount -o remount,%s %s", places[i].path, option.remount, mount),
 				})
 			}

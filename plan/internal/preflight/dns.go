@@ -40,7 +40,7 @@ grep -s '^nameserver' "$f"`,
 timeout 5 getent ahostsv4 kinstall-asks-for-a-name-that-nobody-has | head -n 1`,
 			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 				address, _, _ := strings.Cut(lines[0], " ")
-				return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("a `search` domain in its /etc/resolv.conf resolves names that don't exist (to %s): pods would get that address for names outside the cluster; remove the domain from `search`", address), Hint: ""}}
+				return []model.Problem{{Code: "wildcard-search-domain", Host: host.Name, Summary: fmt.Sprintf("a `search` domain in its /etc/resolv.conf resolves names that don't exist (to %s): pods would get that address for names outside the cluster; remove the domain from `search`", address), Hint: ""}}
 			},
 			risk: true,
 		},
@@ -73,7 +73,7 @@ done`,
 			var found []model.Problem
 			for _, address := range lines {
 				found = append(found, model.Problem{
-					Host: host.Name, Summary: fmt.Sprintf("its /etc/hosts maps the cluster's endpoint %s to %s instead of %s", endpoint.Host, address, endpoint.Address),
+					Code: "endpoint-in-hosts-file", Host: host.Name, Summary: fmt.Sprintf("its /etc/hosts maps the cluster's endpoint %s to %s instead of %s", endpoint.Host, address, endpoint.Address),
 					Hint: fmt.Sprintf("remove the name from that line:\nsed -i -E '/^[[:blank:]]*%s[[:blank:]]/s/[[:blank:]]%s([[:blank:]]|$)/\\1/' /etc/hosts", regexp.QuoteMeta(address), regexp.QuoteMeta(endpoint.Host)),
 				})
 			}
@@ -93,11 +93,11 @@ func judgeResolver(_ *model.Index, host inventory.Host, lines []string, _ fact.H
 		}
 		bare, _, _ := strings.Cut(words[1], "%")
 		if address, err := netip.ParseAddr(bare); err == nil && address.IsLoopback() {
-			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("uses a DNS server at the loopback address %s, which pods can't reach: CoreDNS would forward queries to itself and exit", address), Hint: hint}}
+			return []model.Problem{{Code: "loopback-resolver", Host: host.Name, Summary: fmt.Sprintf("uses a DNS server at the loopback address %s, which pods can't reach: CoreDNS would forward queries to itself and exit", address), Hint: hint}}
 		}
 	}
 	if len(lines) == 1 {
-		return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("has no DNS server in %s, so CoreDNS could not resolve names outside the cluster", lines[0]),
+		return []model.Problem{{Code: "no-resolver", Host: host.Name, Summary: fmt.Sprintf("has no DNS server in %s, so CoreDNS could not resolve names outside the cluster", lines[0]),
 			Hint: "list DNS servers in the inventory, or \"none\" if there are no external names to resolve:\ndns {\n  upstreams = [\"ADDRESS\"]\n}"}}
 	}
 	return nil

@@ -46,7 +46,7 @@ func DrainRisks(p *model.Index, observed model.Observed) []model.Problem {
 				if node.Schedule == resource.Drained {
 					way = fmt.Sprintf("add a replica or relax the budget first. `kubectl delete pod -n %s %s` ignores the budget, interrupts the workload and loses the pod's emptyDir data", pod.Namespace, pod.Name)
 				}
-				risks = append(risks, model.Problem{Host: node.Name, Summary: fmt.Sprintf("the disruption budget %s currently forbids evicting %s: a drain would time out after %s; %s", pod.Budget, pod, p.Inventory.Rollout.DrainTimeout, way)})
+				risks = append(risks, model.Problem{Code: "drain-budget", Host: node.Name, Summary: fmt.Sprintf("the disruption budget %s currently forbids evicting %s: a drain would time out after %s; %s", pod.Budget, pod, p.Inventory.Rollout.DrainTimeout, way)})
 			}
 		}
 	}
@@ -71,7 +71,7 @@ func BarePods(node string, pods []fact.NodePod) []model.Problem {
 		bare, commands = bare[:maxBarePods], commands[:maxBarePods]
 	}
 	return []model.Problem{{
-		Host:    node,
+		Code: "drain-bare-pods", Host: node,
 		Summary: fmt.Sprintf("can't be drained: no controller would recreate these pods on another node: %s%s", strings.Join(bare, ", "), more),
 		Hint:    "run them from a Deployment, StatefulSet or Job. Or delete them; nothing recreates them, and their emptyDir data is lost:\n" + strings.Join(commands, "\n"),
 	}}

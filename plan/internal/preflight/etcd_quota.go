@@ -30,14 +30,14 @@ func CheckEtcdSpace(p *model.Index, observed model.Observed, snapshotSize int64)
 	}
 	raised, lowered := quotaChange(p, observed, wanted)
 	if size > 0 && wanted > 0 && size+quotaMargin > wanted && (raised || lowered || snapshotSize > 0) {
-		return []model.Problem{{Host: model.Cluster, Summary: fmt.Sprintf("etcd's quota of %d bytes is too small for its database of %d bytes, and would make the cluster read-only", wanted, size),
+		return []model.Problem{{Code: "etcd-quota-too-small", Host: model.Cluster, Summary: fmt.Sprintf("etcd's quota of %d bytes is too small for its database of %d bytes, and would make the cluster read-only", wanted, size),
 			Hint: fmt.Sprintf("set \"quota-backend-bytes\" in etcd { args } to %d or more", 2*size+quotaMargin)}}
 	}
 	if !found.Full || raised {
 		return nil
 	}
 	ctl := component.Etcdctl(p.Inventory)
-	return []model.Problem{{Host: model.Cluster, Summary: "etcd's database has reached its quota (alarm NOSPACE): nothing can be written to the cluster",
+	return []model.Problem{{Code: "etcd-full", Host: model.Cluster, Summary: "etcd's database has reached its quota (alarm NOSPACE): nothing can be written to the cluster",
 		Hint: "raise the quota in the inventory, and apply: etcd { args = { \"quota-backend-bytes\" = 8589934592 } }. Or free up space manually, on a member:\n" +
 			strings.Join([]string{
 				ctl + " compact $(" + ctl + " endpoint status -w fields | sed -n 's/^\"Revision\" : //p')",

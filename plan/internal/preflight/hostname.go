@@ -16,7 +16,7 @@ func CheckHostname(inv *inventory.Inventory, host inventory.Host, o model.Observ
 	if inv.Preparation.SetHostname || sameMachine(found, host.MachineName()) {
 		return nil
 	}
-	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("the machine at %s has the hostname %q, not %q", cmp.Or(o.SSH.Address, host.Address.String()), found, host.MachineName()),
+	return []model.Problem{{Code: "wrong-hostname", Host: host.Name, Summary: fmt.Sprintf("the machine at %s has the hostname %q, not %q", cmp.Or(o.SSH.Address, host.Address.String()), found, host.MachineName()),
 		Hint: fmt.Sprintf("check the address; if it is correct, set `hostname = %q` in the host block, or rename the machine with `set_hostname = true` in the `preparation` block", found)}}
 }
 

@@ -57,11 +57,11 @@ func CheckIdentities(p *model.Index, observed model.Observed) []model.Problem {
 		others, id := othersOf(group), group[0].machineID
 		if oneMachine(group) {
 			said[group[0].host+" "+others] = true
-			problems = append(problems, model.Problem{Host: group[0].host, Summary: fmt.Sprintf("is the same machine as %s: the machine-id %s and the addresses %s are the same", others, id, strings.Join(group[0].addresses, ", ")),
+			problems = append(problems, model.Problem{Code: "same-machine", Host: group[0].host, Summary: fmt.Sprintf("is the same machine as %s: the machine-id %s and the addresses %s are the same", others, id, strings.Join(group[0].addresses, ", ")),
 				Hint: "list each machine once: correct the address, port or bastion of one of the hosts, or remove that host from the inventory"})
 			continue
 		}
-		problems = append(problems, model.Problem{Host: group[0].host, Summary: fmt.Sprintf("has the same machine-id as %s: %s", others, id),
+		problems = append(problems, model.Problem{Code: "same-machine-id", Host: group[0].host, Summary: fmt.Sprintf("has the same machine-id as %s: %s", others, id),
 			Hint: "first check that the addresses lead to different machines. If they are clones, give all but one a new machine-id. This reboots the machine, and its DHCP address may change:\n" +
 				"rm -f /etc/machine-id /var/lib/dbus/machine-id && systemd-machine-id-setup && reboot"})
 	}
@@ -69,7 +69,7 @@ func CheckIdentities(p *model.Index, observed model.Observed) []model.Problem {
 		if said[group[0].host+" "+othersOf(group)] {
 			continue
 		}
-		problems = append(problems, model.Problem{Host: group[0].host, Summary: fmt.Sprintf("has the same SSH host key as %s: %s", othersOf(group), group[0].hostKey),
+		problems = append(problems, model.Problem{Code: "same-host-key", Host: group[0].host, Summary: fmt.Sprintf("has the same SSH host key as %s: %s", othersOf(group), group[0].hostKey),
 			Hint: "if these are one machine, list it once. If they are clones, give all but one new host keys. The old keys are lost, so update known_hosts on every client:\n" +
 				"rm -f /etc/ssh/ssh_host_* && ssh-keygen -A && systemctl restart ssh"})
 	}

@@ -50,6 +50,6 @@ func checkIPTables(host inventory.Host, version string, facts fact.Host) []model
 		return nil
 	}
 	hint := "remove policies = true from the network block, or " + release.Like().NewerIPTables
-	return []model.Problem{{Host: host.Name, Hint: hint,
+	return []model.Problem{{Code: "old-iptables", Host: host.Name, Hint: hint,
 		Summary: fmt.Sprintf("%s misreads rules that kube-router has written, so saving and restoring the firewall can open all ports", version)}}
 }

@@ -46,7 +46,7 @@ func leftovers() []HostCondition {
 				for _, i := range installers {
 					for _, line := range lines {
 						if line == i.file {
-							found = append(found, model.Problem{Host: host.Name, Summary: i.name + " is installed, and its components would conflict with the cluster's", Hint: "use another machine, or back up that cluster first. Uninstalling it deletes its workloads, volumes and database on this host:\n" + i.remove})
+							found = append(found, model.Problem{Code: "other-kubernetes", Host: host.Name, Summary: i.name + " is installed, and its components would conflict with the cluster's", Hint: "use another machine, or back up that cluster first. Uninstalling it deletes its workloads, volumes and database on this host:\n" + i.remove})
 						}
 					}
 				}
@@ -64,7 +64,7 @@ grep -s -l -E ` + controlPlanePod + ` -- *`,
 				var found []model.Problem
 				for _, file := range foreignManifests(lines) {
 					found = append(found, model.Problem{
-						Host: host.Name, Summary: fmt.Sprintf("the kubelet would start a duplicate control-plane pod from %s", file),
+						Code: "duplicate-static-pod", Host: host.Name, Summary: fmt.Sprintf("the kubelet would start a duplicate control-plane pod from %s", file),
 						Hint: "move it out of that directory:\nmv " + model.ShellWord(file) + " /root/",
 					})
 				}
@@ -83,7 +83,7 @@ for f in *; do [ -f "$f" ] && ! grep -q -E ` + controlPlanePod + ` "./$f" && pri
 				var found []model.Problem
 				for _, file := range foreignManifests(lines) {
 					found = append(found, model.Problem{
-						Host: host.Name, Summary: fmt.Sprintf("the kubelet will run the static pod in %s, which kinstall does not manage", file),
+						Code: "foreign-static-pod", Host: host.Name, Summary: fmt.Sprintf("the kubelet will run the static pod in %s, which kinstall does not manage", file),
 						Hint: "unless you need that pod, move the file out of that directory:\nmv " + model.ShellWord(file) + " /root/",
 					})
 				}
@@ -102,7 +102,7 @@ for f in *; do [ -f "$f" ] && ! grep -q -E ` + controlPlanePod + ` "./$f" && pri
 				for _, name := range lines {
 					if file := path.Dir(layout.CNIConfig) + "/" + name; file < layout.CNIConfig {
 						found = append(found, model.Problem{
-							Host: host.Name, Summary: fmt.Sprintf("pods would use the CNI configuration %s, whose name sorts before kinstall's file", file),
+							Code: "foreign-cni-config", Host: host.Name, Summary: fmt.Sprintf("pods would use the CNI configuration %s, whose name sorts before kinstall's file", file),
 							Hint: "if that network is no longer used, rename the file so that the runtime ignores it:\nmv " + model.ShellWord(file) + " " + model.ShellWord(file+".old"),
 						})
 					}
@@ -126,7 +126,7 @@ for f in *; do [ -f "$f" ] && ! grep -q -E ` + controlPlanePod + ` "./$f" && pri
 			Script: beforeInstall + existing,
 			args:   func(*model.Index, inventory.Host) []string { return []string{"/sys/class/net/cilium_host"} },
 			evaluate: func(_ *model.Index, host inventory.Host, _ []string, _ fact.Host) []model.Problem {
-				return []model.Problem{{Host: host.Name, Summary: "Cilium's eBPF programs are still loaded, and would handle Service traffic", Hint: "first check that no cluster still uses this host. These commands reboot it, and pods that use Cilium lose their network:\nrm -rf /sys/fs/bpf/cilium /sys/fs/bpf/tc/globals/cilium_*; ip link delete cilium_host; reboot"}}
+				return []model.Problem{{Code: "cilium-leftovers", Host: host.Name, Summary: "Cilium's eBPF programs are still loaded, and would handle Service traffic", Hint: "first check that no cluster still uses this host. These commands reboot it, and pods that use Cilium lose their network:\nrm -rf /sys/fs/bpf/cilium /sys/fs/bpf/tc/globals/cilium_*; ip link delete cilium_host; reboot"}}
 			},
 		},
 		{
@@ -136,7 +136,7 @@ for f in *; do [ -f "$f" ] && ! grep -q -E ` + controlPlanePod + ` "./$f" && pri
 			on:     component.OnContainerd,
 			Script: beforeInstall + `[ -S /run/docker.sock ] && has docker && timeout 10 docker ps -q | grep -c .`,
 			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
-				return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("Docker runs %s here: containers keep running, and Docker will use the containerd that kinstall installs", containers(lines[0])), Hint: ""}}
+				return []model.Problem{{Code: "docker-shares-containerd", Host: host.Name, Summary: fmt.Sprintf("Docker runs %s here: containers keep running, and Docker will use the containerd that kinstall installs", containers(lines[0])), Hint: ""}}
 			},
 			risk: true,
 		},
@@ -191,7 +191,7 @@ func judgePolicies(_ *model.Index, host inventory.Host, lines []string, _ fact.H
 		}
 		if was = strings.Trim(was, `"`); was != wanted {
 			found = append(found, model.Problem{
-				Host: host.Name, Summary: fmt.Sprintf("an earlier kubelet used the %s %q; its checkpoint %s would keep the new kubelet (%q) from starting", setting, was, file, wanted),
+				Code: "kubelet-checkpoint", Host: host.Name, Summary: fmt.Sprintf("an earlier kubelet used the %s %q; its checkpoint %s would keep the new kubelet (%q) from starting", setting, was, file, wanted),
 				Hint: fmt.Sprintf("set %s = %q in kubelet.settings. Or remove the checkpoint, which loses only the CPU and memory assignments of the old pods:\nrm %s", setting, was, file),
 			})
 		}

@@ -49,10 +49,10 @@ func judgeMountedPaths(p *model.Index, host inventory.Host, lines []string, _ fa
 			switch i := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, prefix) }); {
 			case i < 0:
 			case lines[i] != prefix+"missing":
-				problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("%s, which the %s block mounts, is not a %s", path, b.Name, m.Type),
+				problems = append(problems, model.Problem{Code: "mount-wrong-type", Host: host.Name, Summary: fmt.Sprintf("%s, which the %s block mounts, is not a %s", path, b.Name, m.Type),
 					Hint: "correct `type` or the path in the mount block"})
 			case !m.Create && !createdBeforePods(p, host, m.Type, path):
-				problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("the %s %s, which the %s block mounts, does not exist", m.Type, path, b.Name),
+				problems = append(problems, model.Problem{Code: "mount-missing", Host: host.Name, Summary: fmt.Sprintf("the %s %s, which the %s block mounts, does not exist", m.Type, path, b.Name),
 					Hint: "create it on the host. If a service creates it later, mount its directory with `create = true`"})
 			}
 		}

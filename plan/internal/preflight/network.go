@@ -82,7 +82,7 @@ func CheckKernel(inv *inventory.Inventory, host inventory.Host, o model.Observat
 		if err != nil || found.Exists || found.Value != "" {
 			continue
 		}
-		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("the kernel %s has no module %s, which %s needs", o.Facts.Host.Kernel, need.module, need.what), Hint: need.hint})
+		problems = append(problems, model.Problem{Code: "module-missing", Host: host.Name, Summary: fmt.Sprintf("the kernel %s has no module %s, which %s needs", o.Facts.Host.Kernel, need.module, need.what), Hint: need.hint})
 	}
 	return problems
 }
@@ -107,7 +107,7 @@ func checkUDPPorts(inv *inventory.Inventory, host inventory.Host, o model.Observ
 		process = "the kernel, for a tunnel that kinstall does not manage"
 		hint = "find the interface with `ip -d link show type vxlan` and remove it together with its network, or set backend = \"host-gw\""
 	}
-	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("UDP port %d, which flannel needs, is taken by %s", vxlanPort, process), Hint: hint}}
+	return []model.Problem{{Code: "vxlan-port-taken", Host: host.Name, Summary: fmt.Sprintf("UDP port %d, which flannel needs, is taken by %s", vxlanPort, process), Hint: hint}}
 }
 
 // CheckLink reports nodes that a host can reach only through a router. That is a problem for pod
@@ -148,7 +148,7 @@ func CheckLink(p *model.Index, host inventory.Host, o model.Observation) []model
 	if rest := len(beyond) - 3; rest > 0 {
 		beyond, more = beyond[:3], fmt.Sprintf(" and %d more", rest)
 	}
-	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("reaches %s%s only through a router; its own networks are %s", strings.Join(beyond, ", "), more, strings.Join(o.Facts.Host.Networks, ", ")),
+	return []model.Problem{{Code: "hosts-not-adjacent", Host: host.Name, Summary: fmt.Sprintf("reaches %s%s only through a router; its own networks are %s", strings.Join(beyond, ", "), more, strings.Join(o.Facts.Host.Networks, ", ")),
 		Hint: fmt.Sprintf("routers have no routes to pod addresses, so network %q can't work here; use network \"flannel\" with backend = \"vxlan\"", inv.Network.Kind)}}
 }
 
@@ -167,7 +167,7 @@ func CheckMTU(inv *inventory.Inventory, host inventory.Host, o model.Observation
 	if inv.Overhead() > 0 {
 		text += fmt.Sprintf(" and the network adds %d bytes", inv.Overhead())
 	}
-	return []model.Problem{{Host: host.Name, Summary: text, Hint: fmt.Sprintf("set `mtu = %d` in the network block", found-inv.Overhead())}}
+	return []model.Problem{{Code: "interface-mtu", Host: host.Name, Summary: text, Hint: fmt.Sprintf("set `mtu = %d` in the network block", found-inv.Overhead())}}
 }
 
 // PathPeers returns the hosts to which a host sends large packets, to test the path MTU. These are
@@ -221,7 +221,7 @@ func checkPath(p *model.Index, host inventory.Host, o model.Observation) []model
 			text += fmt.Sprintf("; the path MTU is %d", found.Largest)
 			hint = fmt.Sprintf("set `mtu = %d` in the network block, or raise the path MTU", found.Largest-inv.Overhead())
 		}
-		problems = append(problems, model.Problem{Host: host.Name, Summary: text, Hint: hint})
+		problems = append(problems, model.Problem{Code: "path-mtu", Host: host.Name, Summary: text, Hint: hint})
 	}
 	return problems
 }
@@ -263,7 +263,7 @@ func checkAddresses(p *model.Index, host inventory.Host, o model.Observation) []
 			for _, n := range networks {
 				if n.prefix.Contains(parsed) && bridge != address {
 					devices[name] = true
-					problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("%s has the address %s, which is inside %s %s", name, text, n.what, n.prefix),
+					problems = append(problems, model.Problem{Code: "address-overlap", Host: host.Name, Summary: fmt.Sprintf("%s has the address %s, which is inside %s %s", name, text, n.what, n.prefix),
 						Hint: fmt.Sprintf("choose another %s. Or, if an older cluster left it behind, run `ip link delete %s`; whatever uses the interface loses its connection", n.attribute, name)})
 				}
 			}
@@ -286,7 +286,7 @@ func checkAddresses(p *model.Index, host inventory.Host, o model.Observation) []
 				if route.Via != "" {
 					way = "via " + route.Via + " " + way
 				}
-				problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has a route to %s (%s), which is inside %s %s", route.Destination, way, n.what, n.prefix),
+				problems = append(problems, model.Problem{Code: "route-overlap", Host: host.Name, Summary: fmt.Sprintf("has a route to %s (%s), which is inside %s %s", route.Destination, way, n.what, n.prefix),
 					Hint: fmt.Sprintf("choose another %s. Or run `ip route delete %s`; the host then loses its route to that network", n.attribute, route.Destination)})
 			}
 		}
@@ -298,7 +298,7 @@ func checkDuplicate(_ *inventory.Inventory, host inventory.Host, o model.Observa
 	if o.Facts.Host.Duplicate == "" {
 		return nil
 	}
-	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("another machine, with the MAC address %s, answers for %s", o.Facts.Host.Duplicate, host.Address),
+	return []model.Problem{{Code: "duplicate-address", Host: host.Name, Summary: fmt.Sprintf("another machine, with the MAC address %s, answers for %s", o.Facts.Host.Duplicate, host.Address),
 		Hint: "change the address of one of the two machines; to find the other machine, use `ip neigh` on a third one, and the switches' MAC tables"}}
 }
 
@@ -329,7 +329,7 @@ func checkOverrides(p *model.Index, host inventory.Host, o model.Observation) []
 			file, value = layout.SysctlMinimumFile, "at least "+value
 		}
 		if line, ok := later[file][dotted(wanted.Key)]; ok && !wanted.Allows(line.Value) {
-			problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("at boot, %s sets %s = %s, which overrides kinstall's %s (%s)", line.File, line.Key, line.Value, file, value),
+			problems = append(problems, model.Problem{Code: "sysctl-overridden", Host: host.Name, Summary: fmt.Sprintf("at boot, %s sets %s = %s, which overrides kinstall's %s (%s)", line.File, line.Key, line.Value, file, value),
 				Hint: "remove that line; to use another value, set it in `sysctls` in the preparation block"})
 		}
 	}

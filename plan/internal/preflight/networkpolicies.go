@@ -27,5 +27,5 @@ func IdlePolicies(p *model.Index, observed model.Observed) []model.Problem {
 	if p.Inventory.DualStack() {
 		do = "add a controller that enforces them (docs/guides/addons.md#network-policies)"
 	}
-	return []model.Problem{{Host: model.Cluster, Summary: fmt.Sprintf("%d network %s (in %s) %s no effect with network %q: %s", found.Count, policies, model.Enumerate(where), have, p.Inventory.Network.Kind, do), Hint: ""}}
+	return []model.Problem{{Code: "policies-not-enforced", Host: model.Cluster, Summary: fmt.Sprintf("%d network %s (in %s) %s no effect with network %q: %s", found.Count, policies, model.Enumerate(where), have, p.Inventory.Network.Kind, do), Hint: ""}}
 }

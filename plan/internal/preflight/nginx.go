@@ -49,11 +49,11 @@ func CheckNginxSite(inv *inventory.Inventory, host inventory.Host, o model.Obser
 	hint := "fix that site, or disable it. nginx then stops serving it:\nmv " + layout.NginxSite + " /etc/nginx/default.disabled"
 	for _, listen := range siteListens.FindAllStringSubmatch(string(site.Content), -1) {
 		if listen[1] != "" && ipv6Err == nil && !ipv6.Exists {
-			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("nginx can't start: its site %s listens on %s%s, and IPv6 is disabled", layout.NginxSite, listen[1], listen[2]), Hint: hint}}
+			return []model.Problem{{Code: "nginx-site", Host: host.Name, Summary: fmt.Sprintf("nginx can't start: its site %s listens on %s%s, and IPv6 is disabled", layout.NginxSite, listen[1], listen[2]), Hint: hint}}
 		}
 		port, _ := strconv.Atoi(listen[2])
 		if by, taken := o.Facts.Host.Listening[port]; taken && by != "nginx" {
-			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("nginx can't start: its site %s listens on port %d, which is taken by %s", layout.NginxSite, port, by), Hint: hint}}
+			return []model.Problem{{Code: "nginx-site", Host: host.Name, Summary: fmt.Sprintf("nginx can't start: its site %s listens on port %d, which is taken by %s", layout.NginxSite, port, by), Hint: hint}}
 		}
 	}
 	return nil

@@ -30,7 +30,7 @@ func CheckOpenVSwitch(inv *inventory.Inventory, host inventory.Host, o model.Obs
 		if component.InUserspace(inv) {
 			hint = "boot a kernel that has the module"
 		}
-		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("the kernel %s has no module %s, which network %q with datapath = %q and tunnel = %q needs",
+		problems = append(problems, model.Problem{Code: "module-missing", Host: host.Name, Summary: fmt.Sprintf("the kernel %s has no module %s, which network %q with datapath = %q and tunnel = %q needs",
 			o.Facts.Host.Kernel, name, n.Kind, n.Datapath, n.Tunnel), Hint: hint})
 	}
 	if len(problems) > 0 {
@@ -40,26 +40,26 @@ func CheckOpenVSwitch(inv *inventory.Inventory, host inventory.Host, o model.Obs
 	if o.Facts.Host.State.Resources[string(resource.NewID(resource.KindFile, layout.SwitchScript))] == nil {
 		for _, name := range []string{layout.PodSwitch, layout.UnderlaySwitch} {
 			if _, there := links[name]; there {
-				problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("already has a bridge %s, which network %q needs to create", name, n.Kind), Hint: "rename the bridge; kinstall does not take over bridges that it did not create"})
+				problems = append(problems, model.Problem{Code: "ovs-bridge-exists", Host: host.Name, Summary: fmt.Sprintf("already has a bridge %s, which network %q needs to create", name, n.Kind), Hint: "rename the bridge; kinstall does not take over bridges that it did not create"})
 			}
 		}
 	}
 	if !component.InUserspace(inv) {
 		if end := host.TunnelEnd().String(); host.TunnelAddress.IsValid() && !slices.Contains(o.Facts.Host.Addresses, end) {
-			problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("does not have the tunnel_address %s", end), Hint: "set it on the host, or correct the inventory"})
+			problems = append(problems, model.Problem{Code: "ovs-tunnel-address", Host: host.Name, Summary: fmt.Sprintf("does not have the tunnel_address %s", end), Hint: "set it on the host, or correct the inventory"})
 		}
 		return problems
 	}
 	tun, err := o.Facts.File(layout.TunDevice)
 	if module, noModule := o.Facts.Module("tun"); err == nil && !tun.Exists && noModule == nil && module.Exists { // report a missing device only if the tun module is loaded, because loading it creates the device
-		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has no %s, which datapath = %q needs", layout.TunDevice, n.Datapath), Hint: "load the tun module; in a container, bind-mount the device"})
+		problems = append(problems, model.Problem{Code: "ovs-no-tun", Host: host.Name, Summary: fmt.Sprintf("has no %s, which datapath = %q needs", layout.TunDevice, n.Datapath), Hint: "load the tun module; in a container, bind-mount the device"})
 	}
 	if _, there := links[n.Interface]; len(links) > 0 && !there {
-		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has no interface %s, which datapath = %q needs for its tunnels", n.Interface, n.Datapath),
+		problems = append(problems, model.Problem{Code: "ovs-interface", Host: host.Name, Summary: fmt.Sprintf("has no interface %s, which datapath = %q needs for its tunnels", n.Interface, n.Datapath),
 			Hint: "set `interface` in the network block to a dedicated interface"})
 	}
 	if addresses := o.Facts.Host.Interfaces[n.Interface]; len(addresses) > 0 {
-		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("%s has the address %s, but would be added to an Open vSwitch bridge", n.Interface, addresses[0]),
+		problems = append(problems, model.Problem{Code: "ovs-interface", Host: host.Name, Summary: fmt.Sprintf("%s has the address %s, but would be added to an Open vSwitch bridge", n.Interface, addresses[0]),
 			Hint: "choose an interface without an address, or remove the address from the host's network configuration; kinstall assigns tunnel_address to the bridge"})
 	}
 	return problems

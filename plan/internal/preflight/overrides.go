@@ -64,7 +64,7 @@ grep -s -H -E "^[[:blank:]]*install[[:blank:]]+($names)[[:blank:]]+(/usr)?/bin/(
 						continue
 					}
 					found = append(found, model.Problem{
-						Host: host.Name, Summary: fmt.Sprintf("%s prevents loading the kernel module %s, which containers need: %s", file, words[1], strings.Join(words, " ")),
+						Code: "module-blocked", Host: host.Name, Summary: fmt.Sprintf("%s prevents loading the kernel module %s, which containers need: %s", file, words[1], strings.Join(words, " ")),
 						Hint: fmt.Sprintf("remove that line from the file:\nsed -i '/^[[:blank:]]*install[[:blank:]]*%s[[:blank:]]/d' %s", words[1], model.ShellWord(file)),
 					})
 				}
@@ -112,7 +112,7 @@ fi`,
 						from, to = "-s", "-d"
 					}
 					found = append(found, model.Problem{
-						Host: host.Name, Summary: what + " drops forwarded packets, including pod traffic",
+						Code: "forwarding-dropped", Host: host.Name, Summary: what + " drops forwarded packets, including pod traffic",
 						Hint: "allow forwarding for the pod network, and add the same rules to the firewall's boot configuration:\n" + fmt.Sprintf(rule, from) + " && " + fmt.Sprintf(rule, to),
 					})
 				}
@@ -154,7 +154,7 @@ func judgeDropIns(_ *model.Index, host inventory.Host, lines []string, _ fact.Ho
 			commands = "mkdir -p " + path.Dir(mask) + " && ln -s /dev/null " + model.ShellWord(mask)
 		}
 		found = append(found, model.Problem{
-			Host: host.Name, Summary: fmt.Sprintf("%s overrides %s of kinstall's %s", file, strings.TrimSpace(setting), strings.TrimSuffix(unit, ".d")),
+			Code: "unit-overridden", Host: host.Name, Summary: fmt.Sprintf("%s overrides %s of kinstall's %s", file, strings.TrimSpace(setting), strings.TrimSuffix(unit, ".d")),
 			Hint: "disable the drop-in:\n" + commands + " && systemctl daemon-reload",
 		})
 	}

@@ -47,7 +47,7 @@ func CheckPorts(inv *inventory.Inventory, host inventory.Host, o model.Observati
 				hint = fmt.Sprintf("the port is in %[1]s's existing configuration, which kinstall keeps: remove port %[2]d from it, or choose another `port` in the load_balancer block. To find the line:\n"+"grep -rnw %[2]d /etc/%[1]s", process, port)
 			}
 		}
-		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("port %d, which %s needs, is taken by %s", port, need[port], by), Hint: hint})
+		problems = append(problems, model.Problem{Code: "port-taken", Host: host.Name, Summary: fmt.Sprintf("port %d, which %s needs, is taken by %s", port, need[port], by), Hint: hint})
 	}
 	return problems
 }

@@ -84,7 +84,7 @@ func UntestedSystems(p *model.Index, observed model.Observed, unreachable map[st
 		for _, what := range untested {
 			if !told[what] {
 				told[what] = true
-				risks = append(risks, model.Problem{Host: name, Summary: what, Hint: "test it on a spare machine first"})
+				risks = append(risks, model.Problem{Code: "untested-platform", Host: name, Summary: what, Hint: "test it on a spare machine first"})
 			}
 		}
 	}
@@ -97,16 +97,16 @@ func CheckSystem(_ *inventory.Inventory, host inventory.Host, o model.Observatio
 	facts := o.Facts.Host
 	switch release, known := distribution.Of(&facts); {
 	case !known:
-		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("runs %q, which kinstall does not support", facts.OSName), Hint: "use " + distribution.Choice()})
+		problems = append(problems, model.Problem{Code: "unsupported-distribution", Host: host.Name, Summary: fmt.Sprintf("runs %q, which kinstall does not support", facts.OSName), Hint: "use " + distribution.Choice()})
 	case release.Support == distribution.Refused:
-		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("runs %q, which is too old for kinstall", facts.OSName), Hint: "use " + distribution.Choice()})
+		problems = append(problems, model.Problem{Code: "unsupported-distribution", Host: host.Name, Summary: fmt.Sprintf("runs %q, which is too old for kinstall", facts.OSName), Hint: "use " + distribution.Choice()})
 	}
 	switch found := facts.Architecture; {
 	case found == host.Arch():
 	case found == inventory.ArchitectureAMD64 || found == inventory.ArchitectureARM64:
-		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has the architecture %q, but the inventory specifies %q", found, host.Arch()), Hint: fmt.Sprintf("set architecture = %q in its host block", found)})
+		problems = append(problems, model.Problem{Code: "wrong-architecture", Host: host.Name, Summary: fmt.Sprintf("has the architecture %q, but the inventory specifies %q", found, host.Arch()), Hint: fmt.Sprintf("set architecture = %q in its host block", found)})
 	default:
-		problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has the architecture %q", found), Hint: "only amd64 and arm64 hosts can be installed"})
+		problems = append(problems, model.Problem{Code: "unsupported-architecture", Host: host.Name, Summary: fmt.Sprintf("has the architecture %q", found), Hint: "only amd64 and arm64 hosts can be installed"})
 	}
 	return problems
 }
@@ -117,7 +117,7 @@ func checkPackages(p *model.Index, host inventory.Host, o model.Observation) []m
 	var problems []model.Problem
 	for _, s := range p.ByHost[host.Name] {
 		if pkg, ok := s.Resource.(resource.Package); ok && len(release.Packages(pkg.Name)) == 0 {
-			problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("its distribution has no package for %s, which the inventory needs", pkg.Name),
+			problems = append(problems, model.Problem{Code: "package-unavailable", Host: host.Name, Summary: fmt.Sprintf("its distribution has no package for %s, which the inventory needs", pkg.Name),
 				Hint: "choose another kind of network, or another distribution for the host"})
 		}
 	}
@@ -128,11 +128,11 @@ func checkPackages(p *model.Index, host inventory.Host, o model.Observation) []m
 func CheckAddress(_ *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
 	addresses := o.Facts.Host.Addresses
 	if !slices.Contains(addresses, host.Address.String()) {
-		return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("does not have the address %s (it has %s)", host.Address, strings.Join(addresses, ", ")),
+		return []model.Problem{{Code: "address-missing", Host: host.Name, Summary: fmt.Sprintf("does not have the address %s (it has %s)", host.Address, strings.Join(addresses, ", ")),
 			Hint: "`address` must be assigned to the host; to connect through another address, set `ssh { address }`"}}
 	}
 	if host.AddressV6.IsValid() && !slices.Contains(addresses, host.AddressV6.String()) {
-		return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("does not have the address %s (it has %s)", host.AddressV6, strings.Join(addresses, ", ")),
+		return []model.Problem{{Code: "address-missing", Host: host.Name, Summary: fmt.Sprintf("does not have the address %s (it has %s)", host.AddressV6, strings.Join(addresses, ", ")),
 			Hint: "`address_v6` must already be assigned to the host; check whether IPv6 is disabled (net.ipv6.conf.all.disable_ipv6)"}}
 	}
 	return nil
@@ -149,7 +149,7 @@ func CheckInterface(inv *inventory.Inventory, host inventory.Host, o model.Obser
 	if first == second || first == "" || second == "" {
 		return nil
 	}
-	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("has %s on %s and %s on %s", host.Address, first, host.AddressV6, second),
+	return []model.Problem{{Code: "addresses-on-two-interfaces", Host: host.Name, Summary: fmt.Sprintf("has %s on %s and %s on %s", host.Address, first, host.AddressV6, second),
 		Hint: "flannel requires both addresses on one interface; set another `address_v6`, or use network \"routes\""}}
 }
 
@@ -162,7 +162,7 @@ func checkDisk(_ *inventory.Inventory, host inventory.Host, o model.Observation)
 	}
 	for _, path := range []string{"/", "/var/lib"} {
 		if free, known := o.Facts.Host.DiskFree[path]; known && free < diskNeeded {
-			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("%s has %d MiB free, %d MiB are needed", path, free>>20, int64(diskNeeded)>>20), Hint: "free some space, or grow the disk"}}
+			return []model.Problem{{Code: "disk-space", Host: host.Name, Summary: fmt.Sprintf("%s has %d MiB free, %d MiB are needed", path, free>>20, int64(diskNeeded)>>20), Hint: "free some space, or grow the disk"}}
 		}
 	}
 	return nil
@@ -171,7 +171,7 @@ func checkDisk(_ *inventory.Inventory, host inventory.Host, o model.Observation)
 // CheckOwner refuses a host that another cluster's inventory manages.
 func CheckOwner(inv *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
 	if owner := o.Facts.Host.State.Cluster; owner != "" && owner != inv.Cluster.Name {
-		return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("belongs to the cluster %q", owner), Hint: "remove it from that cluster first; " + fact.StatePath + " on the host lists what is installed"}}
+		return []model.Problem{{Code: model.CodeOtherCluster, Host: host.Name, Summary: fmt.Sprintf("belongs to the cluster %q", owner), Hint: "remove it from that cluster first; " + fact.StatePath + " on the host lists what is installed"}}
 	}
 	return nil
 }

@@ -61,7 +61,7 @@ func requiredPrograms() HostCondition {
 					packages = append(packages, name)
 				}
 			}
-			return []model.Problem{{Host: host.Name, Summary: "lacks required programs: " + strings.Join(missing, ", "),
+			return []model.Problem{{Code: "programs-missing", Host: host.Name, Summary: "lacks required programs: " + strings.Join(missing, ", "),
 				Hint: fmt.Sprintf("install them:\n%s %s", release.Like().Install, strings.Join(packages, " "))}}
 		},
 	}

@@ -22,7 +22,7 @@ func CheckRuntime(inv *inventory.Inventory, host inventory.Host, o model.Observa
 	for _, r := range component.RuntimeKinds() {
 		installed := o.Facts.Host.State.Resources[string(layout.UnitID(r.Unit))] != nil
 		if installed && r.Kind != inv.Runtime.Kind {
-			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("its containers run in %s, but the inventory specifies runtime %q", r.Kind, inv.Runtime.Kind),
+			return []model.Problem{{Code: "runtime-change", Host: host.Name, Summary: fmt.Sprintf("its containers run in %s, but the inventory specifies runtime %q", r.Kind, inv.Runtime.Kind),
 				Hint: "set the previous runtime again; all hosts use the same runtime, so another runtime needs a new cluster"}}
 		}
 	}
@@ -50,7 +50,7 @@ func checkLibrary(inv *inventory.Inventory, host inventory.Host, o model.Observa
 	if release.Runs(containerdGlibc) || inv.Artifacts.SHA256[pin] != "" || installed.Version == version {
 		return nil
 	}
-	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("its C library is glibc %s, and containerd %s needs %s or newer", release.Glibc, version, containerdGlibc),
+	return []model.Problem{{Code: "old-glibc", Host: host.Name, Summary: fmt.Sprintf("its C library is glibc %s, and containerd %s needs %s or newer", release.Glibc, version, containerdGlibc),
 		Hint: "upgrade it to " + distribution.Choice() + "; or put containerd's static release into a mirror (artifacts.source) and pin it in artifacts.sha256 as \"" + pin + "\""}}
 }
 
@@ -62,7 +62,7 @@ func checkDockerSource(rt inventory.Runtime, host inventory.Host, o model.Observ
 			return problems
 		}
 		if o.Facts.Host.State.Resources[string(resource.NewID(resource.KindArtifact, layout.ReleaseDocker))] != nil {
-			return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("its Docker was installed from a release, but the inventory specifies package %q", rt.Package),
+			return []model.Problem{{Code: "docker-source", Host: host.Name, Summary: fmt.Sprintf("its Docker was installed from a release, but the inventory specifies package %q", rt.Package),
 				Hint: "set `version` again; all hosts get Docker from the same source, so a switch to the package needs a new cluster"}}
 		}
 		return nil
@@ -70,7 +70,7 @@ func checkDockerSource(rt inventory.Runtime, host inventory.Host, o model.Observ
 	var problems []model.Problem
 	for _, name := range dockerPackages() {
 		if found, err := o.Facts.Package(name); err == nil && found.Installed {
-			problems = append(problems, model.Problem{Host: host.Name, Summary: fmt.Sprintf("has the package %s, but the inventory specifies the Docker release %s", name, rt.Version),
+			problems = append(problems, model.Problem{Code: "docker-source", Host: host.Name, Summary: fmt.Sprintf("has the package %s, but the inventory specifies the Docker release %s", name, rt.Version),
 				Hint: "remove that package first, or set `package` instead of `version`"})
 		}
 	}
@@ -100,7 +100,7 @@ func checkDockerPackage(rt inventory.Runtime, host inventory.Host, o model.Obser
 	if _, err := fmt.Sscanf(rt.DockerNeeded(), "%d.", &needed); err != nil || major >= needed {
 		return nil
 	}
-	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("its package %s is Docker %s, and cri-dockerd %s needs Docker %s or newer", rt.Package, version, rt.CRIDockerdVersion, rt.DockerNeeded()),
+	return []model.Problem{{Code: "old-docker", Host: host.Name, Summary: fmt.Sprintf("its package %s is Docker %s, and cri-dockerd %s needs Docker %s or newer", rt.Package, version, rt.CRIDockerdVersion, rt.DockerNeeded()),
 		Hint: "set `version` in the runtime block to install Docker's own release, or set a newer `package`"}}
 }
 

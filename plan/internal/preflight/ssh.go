@@ -26,7 +26,7 @@ func PortsForwarded(h inventory.Host) []int {
 // CheckSSH reports sshd restrictions that would otherwise fail an apply minutes after it starts.
 func CheckSSH(_ *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
 	var problems []model.Problem
-	add := func(what string, names ...string) {
+	add := func(code, what string, names ...string) {
 		var blamed, fixes []string
 		for _, s := range o.SSH.Settings {
 			if !slices.Contains(names, s.Name) {
@@ -49,13 +49,13 @@ func CheckSSH(_ *inventory.Inventory, host inventory.Host, o model.Observation) 
 		if len(blamed) > 0 {
 			what += ": " + strings.Join(blamed, ", ")
 		}
-		problems = append(problems, model.Problem{Host: host.Name, Summary: what, Hint: hint})
+		problems = append(problems, model.Problem{Code: code, Host: host.Name, Summary: what, Hint: hint})
 	}
 	if len(o.SSH.Closed) > 0 {
-		add("its sshd does not allow TCP forwarding, which kinstall needs to reach etcd and the API server", "AllowTcpForwarding", "DisableForwarding", "PermitOpen")
+		add("ssh-forwarding", "its sshd does not allow TCP forwarding, which kinstall needs to reach etcd and the API server", "AllowTcpForwarding", "DisableForwarding", "PermitOpen")
 	}
 	if o.SSH.SessionsNeeded > 0 {
-		add(fmt.Sprintf("its sshd allows %s on a connection, and kinstall needs %d", english.Count(o.SSH.Sessions, "session"), o.SSH.SessionsNeeded), "MaxSessions")
+		add("ssh-sessions", fmt.Sprintf("its sshd allows %s on a connection, and kinstall needs %d", english.Count(o.SSH.Sessions, "session"), o.SSH.SessionsNeeded), "MaxSessions")
 	}
 	return problems
 }

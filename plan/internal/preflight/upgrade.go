@@ -31,7 +31,7 @@ func CheckSkew(p *model.Index, o model.Observed) []model.Problem {
 	servers := model.ByVersion(p.Versions(o, model.APIServerVersion()))
 	if len(servers) > 1 && inventory.MinorsBetween(servers[0].Version, servers[len(servers)-1].Version) > 1 {
 		oldest, newest := servers[0], servers[len(servers)-1]
-		return []model.Problem{{Host: oldest.Place(), Summary: fmt.Sprintf("%s, and %s: they may be at most one minor version apart", oldest.State(model.APIServerVersion()), newest.State(model.APIServerVersion())),
+		return []model.Problem{{Code: "api-server-skew", Host: oldest.Place(), Summary: fmt.Sprintf("%s, and %s: they may be at most one minor version apart", oldest.State(model.APIServerVersion()), newest.State(model.APIServerVersion())),
 			Hint: fmt.Sprintf("set %s in the cluster block, and move the older manifest away on %s; the next apply reinstalls it:\nmv %s /root/", setVersion(newest.Version), oldest.Hosts(), layout.ManifestPath(layout.APIServerPod))}}
 	}
 	oldest := target // the oldest API server version
@@ -47,16 +47,16 @@ func CheckSkew(p *model.Index, o model.Observed) []model.Problem {
 			switch {
 			case distance < 0 && i == 0:
 				newer = true
-				problems = append(problems, model.Problem{Host: group.Place(), Summary: what + ": Kubernetes can't be downgraded to an earlier minor version, which may be unable to read the newer version's data",
+				problems = append(problems, model.Problem{Code: "kubernetes-downgrade", Host: group.Place(), Summary: what + ": Kubernetes can't be downgraded to an earlier minor version, which may be unable to read the newer version's data",
 					Hint: fmt.Sprintf("set %s in the cluster block again; apply then upgrades the remaining components. To downgrade, restore an etcd snapshot from before the upgrade into a new cluster", setVersion(group.Version))})
 			case distance < 0 && !newer:
-				problems = append(problems, model.Problem{Host: group.Place(), Summary: what + ": no component may be newer than the API servers",
+				problems = append(problems, model.Problem{Code: "component-too-new", Host: group.Place(), Summary: what + ": no component may be newer than the API servers",
 					Hint: fmt.Sprintf("set %s in the cluster block: the API servers are upgraded to it first", setVersion(group.Version))})
 			case distance > program.Behind && program.Behind == 1 && !skipped:
 				skipped = i == 0
-				problems = append(problems, model.Problem{Host: group.Place(), Summary: what + ": no minor version may be skipped", Hint: passThrough(nextMinor(group.Version), target)})
+				problems = append(problems, model.Problem{Code: "minor-version-skipped", Host: group.Place(), Summary: what + ": no minor version may be skipped", Hint: passThrough(nextMinor(group.Version), target)})
 			case distance > program.Behind && program.Behind > 1:
-				problems = append(problems, model.Problem{Host: group.Place(), Summary: fmt.Sprintf("%s: API servers of %s do not support %s that are more than %d minor versions older", what, minor, program.Plural, program.Behind),
+				problems = append(problems, model.Problem{Code: "component-too-old", Host: group.Place(), Summary: fmt.Sprintf("%s: API servers of %s do not support %s that are more than %d minor versions older", what, minor, program.Plural, program.Behind),
 					Hint: fmt.Sprintf("upgrade %s first: set %s (the API servers' version) in the cluster block and apply; then set it to %q again", group.Hosts(), setVersion(oldest), target)})
 			}
 		}
@@ -90,11 +90,11 @@ func CheckLeftOut(p *model.Index, o model.Observed) []model.Problem {
 	}
 	var problems []model.Problem
 	if len(left) > 0 {
-		problems = append(problems, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("-limit excludes API servers that are older than %s: %s; upgraded components on other hosts would be newer than these API servers", target, model.Enumerate(left)),
+		problems = append(problems, model.Problem{Code: "upgrade-limit", Host: model.Cluster, Summary: fmt.Sprintf("-limit excludes API servers that are older than %s: %s; upgraded components on other hosts would be newer than these API servers", target, model.Enumerate(left)),
 			Hint: "omit -limit, or include all control-plane nodes; workers can be upgraded later"})
 	}
 	if len(silent) > 0 {
-		problems = append(problems, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("can't read the version of the API server on %s; a minor upgrade needs the versions of all API servers, because none may be more than one minor version behind, or older than another component", model.Enumerate(silent)),
+		problems = append(problems, model.Problem{Code: "api-server-version-unknown", Host: model.Cluster, Summary: fmt.Sprintf("can't read the version of the API server on %s; a minor upgrade needs the versions of all API servers, because none may be more than one minor version behind, or older than another component", model.Enumerate(silent)),
 			Hint: "make the host reachable; or, if it is permanently lost, remove it from the inventory first"})
 	}
 	return problems
@@ -113,7 +113,7 @@ func CheckRunningKubelets(p *model.Index, o model.Observed) []model.Problem {
 			continue
 		}
 		state := cmp.Or(unit.Trouble(), unit.ActiveState)
-		problems = append(problems, model.Problem{Host: f.Host, Summary: fmt.Sprintf("%s is not running (%s), but it must start the new version of the API server", layout.KubeletUnit, state),
+		problems = append(problems, model.Problem{Code: "upgrade-kubelet-stopped", Host: f.Host, Summary: fmt.Sprintf("%s is not running (%s), but it must start the new version of the API server", layout.KubeletUnit, state),
 			Hint: fmt.Sprintf("start it first: set %s in the cluster block again and apply, or check it on the host:\nsystemctl status %s", setVersion(f.Version), layout.KubeletUnit)})
 	}
 	return problems
@@ -130,13 +130,13 @@ func CheckEtcdVersions(p *model.Index, o model.Observed) []model.Problem {
 		first := inventory.EtcdBefore(inventory.MinorOf(target))
 		switch distance := inventory.MinorsBetween(group.Version, target); {
 		case distance < 0:
-			problems = append(problems, model.Problem{Host: group.Place(), Summary: what + ": etcd can't be downgraded to an earlier minor version with its existing data",
+			problems = append(problems, model.Problem{Code: "etcd-downgrade", Host: group.Place(), Summary: what + ": etcd can't be downgraded to an earlier minor version with its existing data",
 				Hint: fmt.Sprintf("set %s in the etcd block again", setVersion(group.Version))})
 		case distance > 1:
-			problems = append(problems, model.Problem{Host: group.Place(), Summary: what + ": no minor version may be skipped",
+			problems = append(problems, model.Problem{Code: "minor-version-skipped", Host: group.Place(), Summary: what + ": no minor version may be skipped",
 				Hint: fmt.Sprintf("set `version` in the etcd block to the newest patch of %s and apply, then upgrade to %s", nextMinor(group.Version), target)})
 		case distance == 1 && first != "" && inventory.CompareVersions(group.Version, first) < 0:
-			problems = append(problems, model.Problem{Host: group.Place(), Summary: what + fmt.Sprintf(": etcd must first be upgraded to %s or newer", first),
+			problems = append(problems, model.Problem{Code: "etcd-patch-first", Host: group.Place(), Summary: what + fmt.Sprintf(": etcd must first be upgraded to %s or newer", first),
 				Hint: fmt.Sprintf("set %s in the etcd block and apply, then upgrade to %s; see https://etcd.io/docs/v%s/upgrades/", setVersion(first), target, inventory.MinorOf(target))})
 		}
 	}
@@ -150,7 +150,7 @@ func CheckEtcdQuorum(o model.Observed) []model.Problem {
 	if err != nil || members.Quorum {
 		return nil // if etcd does not answer, a later step waits for etcd before the API servers change
 	}
-	return []model.Problem{{Host: model.Cluster, Summary: "etcd has no quorum", Hint: "repair etcd before an upgrade; check the logs of its members:\njournalctl -u " + layout.EtcdService}}
+	return []model.Problem{{Code: "etcd-no-quorum", Host: model.Cluster, Summary: "etcd has no quorum", Hint: "repair etcd before an upgrade; check the logs of its members:\njournalctl -u " + layout.EtcdService}}
 }
 
 // upgradeNeeds is the disk space, in bytes, that an upgrade needs to store the new binaries and
@@ -167,7 +167,7 @@ func CheckUpgradeDisk(p *model.Index, o model.Observed) []model.Problem {
 		}
 		for _, path := range []string{"/", "/var/lib"} {
 			if free, known := facts.Host.DiskFree[path]; known && free < upgradeNeeds {
-				problems = append(problems, model.Problem{Host: name, Summary: fmt.Sprintf("%s has %d MiB free, %d MiB are needed to install the new version beside the running one", path, free>>20, int64(upgradeNeeds)>>20), Hint: "free some space, or grow the disk"})
+				problems = append(problems, model.Problem{Code: "disk-space", Host: name, Summary: fmt.Sprintf("%s has %d MiB free, %d MiB are needed to install the new version beside the running one", path, free>>20, int64(upgradeNeeds)>>20), Hint: "free some space, or grow the disk"})
 				break
 			}
 		}

@@ -33,7 +33,7 @@ func CheckVirtualAddress(inv *inventory.Inventory, host inventory.Host, observed
 		}
 	}
 	if len(networks) > 0 && !inside {
-		return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("load_balancer.vip is %s, which is outside the host's networks (%s)", vip, strings.Join(networks, ", ")),
+		return []model.Problem{{Code: "vip-outside-network", Host: host.Name, Summary: fmt.Sprintf("load_balancer.vip is %s, which is outside the host's networks (%s)", vip, strings.Join(networks, ", ")),
 			Hint: "choose a free address in the network of the load balancer's hosts"}}
 	}
 	if slices.ContainsFunc(inv.LoadBalancer.Hosts, func(name string) bool { return unreachable[name] != nil }) {
@@ -51,6 +51,6 @@ func CheckVirtualAddress(inv *inventory.Inventory, host inventory.Host, observed
 	if err != nil || found.MAC == "" {
 		return nil
 	}
-	return []model.Problem{{Host: host.Name, Summary: fmt.Sprintf("another machine, with the MAC address %s, has load_balancer.vip %s", found.MAC, vip),
+	return []model.Problem{{Code: "vip-taken", Host: host.Name, Summary: fmt.Sprintf("another machine, with the MAC address %s, has load_balancer.vip %s", found.MAC, vip),
 		Hint: "choose a free address, or remove the VIP from that machine; to find the machine, use `ip neigh` and the switches' MAC tables"}}
 }

@@ -122,7 +122,7 @@ type run struct {
 func (r Planner) Diff(v model.View) *apply.Delta {
 	d := &run{&apply.Delta{View: model.View{Plan: v.Plan, Observed: v.Observed, Unreachable: v.Unreachable}}, r.Options}
 	if len(takeover.Of(v.Plan).Pending(v.Observed)) > 0 {
-		d.Problems = []model.Problem{{Host: model.Cluster, Summary: "a rolling reboot is not possible before the takeover from kubeadm is complete", Hint: "run `kinstall apply` first"}}
+		d.Problems = []model.Problem{{Code: "takeover-incomplete", Host: model.Cluster, Summary: "a rolling reboot is not possible before the takeover from kubeadm is complete", Hint: "run `kinstall apply` first"}}
 		return d.Delta
 	}
 	d.Problems = d.TooFew()
@@ -130,11 +130,11 @@ func (r Planner) Diff(v model.View) *apply.Delta {
 	d.addReboots(d.batches(hosts), began)
 	begun := slices.ContainsFunc(hosts, func(h candidate) bool { return h.rank < rankWorker })
 	if s := r.Ordinary.Diff(v).Summary(); s.Changes() > s.Check && !begun && len(hosts) > 0 { // an interrupted run causes changes of its own
-		d.Risks = append(d.Risks, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("the inventory has %s, which a reboot does not apply", english.Count(s.Changes()-s.Check, "pending change")),
+		d.Risks = append(d.Risks, model.Problem{Code: "reboot-pending-changes", Host: model.Cluster, Summary: fmt.Sprintf("the inventory has %s, which a reboot does not apply", english.Count(s.Changes()-s.Check, "pending change")),
 			Hint: "`kinstall plan` shows the pending changes"})
 	}
 	if !begun && len(hosts) > 0 && d.apiIsDown() && len(d.Plan.Inventory.Nodes()) > 1 {
-		d.Problems = append(d.Problems, model.Problem{Host: model.Cluster, Summary: "the API does not answer, so no node can be drained or checked",
+		d.Problems = append(d.Problems, model.Problem{Code: "reboot-no-api", Host: model.Cluster, Summary: "the API does not answer, so no node can be drained or checked",
 			Hint: "`kinstall status` shows the cause; repair the control plane first"})
 	}
 	return d.Delta
@@ -172,9 +172,9 @@ func (d *run) candidates() []candidate {
 		}
 		if !d.isInstalled(name) {
 			if len(d.options.Hosts) > 0 || servesCluster(inv, h) {
-				d.Problems = append(d.Problems, model.Problem{Host: name, Summary: "is not installed yet, so a rolling reboot can't check it", Hint: "run `kinstall apply` first"})
+				d.Problems = append(d.Problems, model.Problem{Code: "reboot-not-installed", Host: name, Summary: "is not installed yet, so a rolling reboot can't check it", Hint: "run `kinstall apply` first"})
 			} else {
-				d.Risks = append(d.Risks, model.Problem{Host: name, Summary: "is not installed yet, and is not rebooted", Hint: "`kinstall apply` installs it"})
+				d.Risks = append(d.Risks, model.Problem{Code: "reboot-host-skipped", Host: name, Summary: "is not installed yet, and is not rebooted", Hint: "`kinstall apply` installs it"})
 			}
 			continue
 		}
@@ -182,12 +182,12 @@ func (d *run) candidates() []candidate {
 			continue
 		}
 		if services := d.changedServices(name); len(services) > 0 {
-			d.Problems = append(d.Problems, model.Problem{Host: name, Summary: fmt.Sprintf("runs other services than the inventory specifies: %s", model.FirstNames(services)),
+			d.Problems = append(d.Problems, model.Problem{Code: "reboot-services-differ", Host: name, Summary: fmt.Sprintf("runs other services than the inventory specifies: %s", model.FirstNames(services)),
 				Hint: "run `kinstall apply` first, or use the inventory of the last apply"})
 		}
 		found, err := observation.Facts.Reboot()
 		if err != nil {
-			d.Problems = append(d.Problems, model.Problem{Host: name, Summary: err.Error()})
+			d.Problems = append(d.Problems, model.Problem{Code: "reboot-record-unreadable", Host: name, Summary: err.Error()})
 		}
 		rebooted := found.Record.Stage == fact.RebootBegun && found.Record.BootID != observation.Facts.Host.BootID
 		hosts = append(hosts, candidate{Host: h, Reboot: found, rebooted: rebooted, rank: d.rankOf(h, found.Record)})
@@ -263,12 +263,12 @@ func (d *run) skipRebooted(hosts []candidate) ([]candidate, time.Time) {
 			return true
 		}
 		if o.IfRequired && h.Unknown != "" {
-			d.Risks = append(d.Risks, model.Problem{Host: h.Name, Summary: "may need a reboot: " + h.Unknown, Hint: "check the host, or omit -if-required"})
+			d.Risks = append(d.Risks, model.Problem{Code: "reboot-need-unknown", Host: h.Name, Summary: "may need a reboot: " + h.Unknown, Hint: "check the host, or omit -if-required"})
 		}
 		return o.IfRequired && !o.UpgradePackages && h.Required == "" && !h.Record.Open()
 	})
 	if len(done) > 0 {
-		d.Risks = append(d.Risks, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("this run resumes the rolling reboot of %s, and skips the hosts that it finished: %s", open.Format("2006-01-02 15:04 UTC"), model.FirstNames(done)),
+		d.Risks = append(d.Risks, model.Problem{Code: "reboot-resumed", Host: model.Cluster, Summary: fmt.Sprintf("this run resumes the rolling reboot of %s, and skips the hosts that it finished: %s", open.Format("2006-01-02 15:04 UTC"), model.FirstNames(done)),
 			Hint: "to reboot these hosts again, run the command again after this run"})
 	}
 	if open.IsZero() {

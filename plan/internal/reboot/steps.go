@@ -113,7 +113,7 @@ func (b *builder) item(h candidate, batch []string) model.Item {
 		rollout.Evacuate, r.VIP = "", netip.Addr{}
 	}
 	if !r.Finish && len(b.missing) > 0 && servesCluster(inv, h.Host) {
-		b.Problems = append(b.Problems, model.Problem{Host: h.Name, Summary: fmt.Sprintf("can't be rebooted while %s is unreachable", strings.Join(b.missing, " or ")),
+		b.Problems = append(b.Problems, model.Problem{Code: "reboot-unreachable", Host: h.Name, Summary: fmt.Sprintf("can't be rebooted while %s is unreachable", strings.Join(b.missing, " or ")),
 			Hint: "make all control-plane nodes, etcd members and load balancers reachable, or select only workers with -limit"})
 	}
 	b.checkDrain(rollout.Evacuate)
@@ -199,7 +199,7 @@ func (b *builder) checkDrain(name string) {
 	b.Problems = append(b.Problems, preflight.BarePods(name, node.Pods)...)
 	for _, pod := range node.Pods {
 		if pod.Budget != "" {
-			b.Risks = append(b.Risks, model.Problem{Host: name, Summary: fmt.Sprintf("the disruption budget %s currently forbids evicting %s: the drain stops the rolling reboot after %s", pod.Budget, pod, b.Plan.Inventory.Rollout.DrainTimeout),
+			b.Risks = append(b.Risks, model.Problem{Code: "drain-budget", Host: name, Summary: fmt.Sprintf("the disruption budget %s currently forbids evicting %s: the drain stops the rolling reboot after %s", pod.Budget, pod, b.Plan.Inventory.Rollout.DrainTimeout),
 				Hint: "add a replica or relax the budget; drain = false in the rollout block reboots nodes without a drain"})
 		}
 	}
@@ -245,16 +245,16 @@ func (b *builder) fields(host string, r resource.Reboot, rollout model.Rollout) 
 // over.
 func (d *run) addOutages(hosts []inventory.Host) {
 	inv := d.Plan.Inventory
-	add := func(impact inventory.Impact, text string) {
-		d.Disruptions = append(d.Disruptions, model.Disruption{Problem: model.Problem{Host: model.Cluster, Summary: text}, Impact: impact})
+	add := func(code string, impact inventory.Impact, text string) {
+		d.Disruptions = append(d.Disruptions, model.Disruption{Problem: model.Problem{Code: code, Host: model.Cluster, Summary: text}, Impact: impact})
 	}
 	var undrained, docker []string
 	for _, h := range hosts {
 		switch cause := d.outage(h); {
 		case cause != "" && inv.Kubernetes():
-			add(inventory.ImpactAPIOutage, fmt.Sprintf("the API is unavailable while %s reboots: %s", h.Name, cause))
+			add("api-outage", inventory.ImpactAPIOutage, fmt.Sprintf("the API is unavailable while %s reboots: %s", h.Name, cause))
 		case cause != "":
-			add(inventory.ImpactDisruption, fmt.Sprintf("etcd is unavailable while %s reboots: %s", h.Name, cause))
+			add("etcd-outage", inventory.ImpactDisruption, fmt.Sprintf("etcd is unavailable while %s reboots: %s", h.Name, cause))
 		}
 		if h.IsNode() && !drains(inv) {
 			undrained = append(undrained, h.Name)
@@ -263,10 +263,10 @@ func (d *run) addOutages(hosts []inventory.Host) {
 		}
 	}
 	if len(undrained) > 0 {
-		add(inventory.ImpactDisruption, fmt.Sprintf("the pods on %s are not evicted, and are down while their node reboots", model.FirstNames(undrained)))
+		add("pods-not-evicted", inventory.ImpactDisruption, fmt.Sprintf("the pods on %s are not evicted, and are down while their node reboots", model.FirstNames(undrained)))
 	}
 	if len(docker) > 0 {
-		add(inventory.ImpactDisruption, fmt.Sprintf("the containers on %s stop, and only those with a restart policy start again", model.FirstNames(docker)))
+		add("containers-stop", inventory.ImpactDisruption, fmt.Sprintf("the containers on %s stop, and only those with a restart policy start again", model.FirstNames(docker)))
 	}
 }
 

@@ -50,7 +50,7 @@ func (r Cluster) Diff(v model.View) *apply.Delta {
 	for id := range v.Plan.ClusterState(v.Observed).Resources {
 		if id := resource.ID(id); id.Kind() == resource.KindHost {
 			if _, stays := v.Plan.Host(id.Name()); !stays {
-				d.Risks = append(d.Risks, model.Problem{Host: id.Name(), Summary: "was removed from the inventory, so it is not reset with the other hosts", Hint: "restore its host block first, or leave the machine as it is"})
+				d.Risks = append(d.Risks, model.Problem{Code: "reset-skips-host", Host: id.Name(), Summary: "was removed from the inventory, so it is not reset with the other hosts", Hint: "restore its host block first, or leave the machine as it is"})
 			}
 		}
 	}
@@ -68,6 +68,6 @@ func allLeave(g *order.Graph, s *model.Step) *order.Phase {
 // Destructive reports the loss of the whole cluster.
 func (Cluster) Destructive(d *apply.Delta) []model.DestructiveChange {
 	return slices.Concat(
-		model.DestructiveFor(hostsOf(d), inventory.ImpactDataLoss, "the reset deletes the whole cluster: all objects, containers, pod volumes and etcd snapshots on %s", "`kinstall backup` saves the cluster's objects first; it does not save volumes"),
-		model.DestructiveFor(hostsOf(d), inventory.ImpactHostRemoval, "the cluster is uninstalled from %s", ""))
+		model.DestructiveFor("reset-deletes-cluster", hostsOf(d), inventory.ImpactDataLoss, "the reset deletes the whole cluster: all objects, containers, pod volumes and etcd snapshots on %s", "`kinstall backup` saves the cluster's objects first; it does not save volumes"),
+		model.DestructiveFor("hosts-removed", hostsOf(d), inventory.ImpactHostRemoval, "the cluster is uninstalled from %s", ""))
 }

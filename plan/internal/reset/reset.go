@@ -67,7 +67,7 @@ func (r Hosts) Diff(v model.View) *apply.Delta {
 // Destructive adds the data on the hosts that are reset.
 func (r Hosts) Destructive(d *apply.Delta) []model.DestructiveChange {
 	return append(
-		model.DestructiveFor(hostsOf(d), inventory.ImpactDataLoss, "the reset deletes the containers, pod volumes and any etcd data and snapshots on %s", "copy the data that you need from these hosts first"),
+		model.DestructiveFor("reset-deletes-host-data", hostsOf(d), inventory.ImpactDataLoss, "the reset deletes the containers, pod volumes and any etcd data and snapshots on %s", "copy the data that you need from these hosts first"),
 		r.Ordinary.Destructive(d)...)
 }
 
@@ -84,7 +84,7 @@ func checkImported(v model.View, host string) []model.Problem {
 	if v.Observed.Facts(host).Host.State.Imported == nil {
 		return nil
 	}
-	return []model.Problem{{Host: host, Summary: "can't be reset before the takeover from kubeadm is finalized",
+	return []model.Problem{{Code: "takeover-not-finalized", Host: host, Summary: "can't be reset before the takeover from kubeadm is finalized",
 		Hint: fmt.Sprintf("run `kinstall import -finalize %[1]s` first. To return the cluster to kubeadm instead: `kinstall import -rollback %[1]s`", model.ShellWord(v.Plan.Inventory.Path))}}
 }
 
@@ -100,7 +100,7 @@ func removal(how resource.Reset) order.Removal {
 		Finish: func(g *order.Graph, host string, facts fact.Set, after []model.StepID) []model.StepID {
 			change, err := how.Diff(facts)
 			if err != nil {
-				g.Problems = append(g.Problems, model.Problem{Host: host, Summary: fmt.Sprintf("the host's original state is unknown: %v", err), Hint: "check " + fact.OriginalsPath + " on the host"})
+				g.Problems = append(g.Problems, model.Problem{Code: "originals-unreadable", Host: host, Summary: fmt.Sprintf("the host's original state is unknown: %v", err), Hint: "check " + fact.OriginalsPath + " on the host"})
 			}
 			if err != nil || !change.Changes() {
 				return nil

@@ -26,7 +26,7 @@ func (r Planner) checkBackup(p *model.Index) []model.Problem {
 	}
 	problems := r.checkBackupVersions(p)
 	if r.backupSharesNoCA(p) && !r.Snapshot.AllowOtherCluster {
-		problems = append(problems, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("the backup is from another cluster: none of its CAs is in %s", p.Inventory.PKI.Dir),
+		problems = append(problems, model.Problem{Code: "backup-other-cluster", Host: model.Cluster, Summary: fmt.Sprintf("the backup is from another cluster: none of its CAs is in %s", p.Inventory.PKI.Dir),
 			Hint: "check that the backup and the inventory belong together. If you have rotated all CAs since the backup, or want to replace this cluster's data with that of another cluster, run:\n" +
 				model.RestoreCommand(p.Inventory, r.argument(), "-allow-other-cluster")})
 	}
@@ -51,10 +51,10 @@ func (r Planner) checkBackupVersions(p *model.Index) []model.Problem {
 		minor := inventory.MinorOf(s.backup)
 		switch distance := inventory.MinorsBetween(s.backup, s.wanted); {
 		case distance < 0:
-			problems = append(problems, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("the backup was written by %s %s, and the inventory specifies %s, which may be unable to read it", s.name, minor, s.wanted),
+			problems = append(problems, model.Problem{Code: "backup-too-new", Host: model.Cluster, Summary: fmt.Sprintf("the backup was written by %s %s, and the inventory specifies %s, which may be unable to read it", s.name, minor, s.wanted),
 				Hint: fmt.Sprintf("set `version` in the %s block to a release of %s. On new machines, run the restore again. On a running cluster, upgrade first:\nkinstall apply %s", s.block, minor, model.ShellWord(inv.Path))})
 		case distance > 1:
-			problems = append(problems, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("the backup was written by %s %s, and the inventory specifies %s: a restore can't skip a minor version", s.name, minor, s.wanted),
+			problems = append(problems, model.Problem{Code: "backup-too-old", Host: model.Cluster, Summary: fmt.Sprintf("the backup was written by %s %s, and the inventory specifies %s: a restore can't skip a minor version", s.name, minor, s.wanted),
 				Hint: fmt.Sprintf("use a newer backup. Or set `version` in the %s block to a release of %s, put new machines into the inventory, and upgrade after this command:\n%s", s.block, minor, model.RestoreCommand(p.Inventory, r.argument()))})
 		}
 	}
@@ -132,16 +132,16 @@ func (r Planner) backupRisks(p *model.Index) []model.Problem {
 	}
 	contents := r.Snapshot.Contents
 	if contents == nil {
-		return []model.Problem{{Host: model.Cluster, Summary: "the backup's encryption keys, CAs and versions were not checked: its database has an unknown format",
+		return []model.Problem{{Code: "backup-not-checked", Host: model.Cluster, Summary: "the backup's encryption keys, CAs and versions were not checked: its database has an unknown format",
 			Hint: "if the cluster does not start, go back with: " + model.RestoreCommand(p.Inventory, "-undo")}}
 	}
 	var risks []model.Problem
 	switch {
 	case len(publicKeysIn(contents.CAs[layout.AuthorityKubernetes])) == 0:
-		risks = append(risks, model.Problem{Host: model.Cluster, Summary: "the backup's CA was not checked: the ConfigMap kube-root-ca.crt is missing or can't be decrypted",
+		risks = append(risks, model.Problem{Code: "backup-not-checked", Host: model.Cluster, Summary: "the backup's CA was not checked: the ConfigMap kube-root-ca.crt is missing or can't be decrypted",
 			Hint: "make sure that the backup is from this cluster. If you have rotated the kubernetes CA since, restart all workloads after the restore"})
 	case r.backupLacksCA(p):
-		risks = append(risks, model.Problem{Host: model.Cluster, Summary: "the backup does not have the current kubernetes CA: the hosts keep the current CA, and all workloads are restarted",
+		risks = append(risks, model.Problem{Code: "backup-older-ca", Host: model.Cluster, Summary: "the backup does not have the current kubernetes CA: the hosts keep the current CA, and all workloads are restarted",
 			Hint: "recreate pods that have no Deployment, DaemonSet or StatefulSet yourself; they can't reach the API server until then"})
 	}
 	if n := len(contents.InvalidTokens); n > 0 {
@@ -150,23 +150,23 @@ func (r Planner) backupRisks(p *model.Index) []model.Problem {
 		if n > shown {
 			names += fmt.Sprintf(" and %d more", n-shown)
 		}
-		risks = append(risks, model.Problem{Host: model.Cluster, Summary: "the tokens in these Secrets of the backup were signed with another service account key, and stay invalid: " + names,
+		risks = append(risks, model.Problem{Code: "backup-stale-tokens", Host: model.Cluster, Summary: "the tokens in these Secrets of the backup were signed with another service account key, and stay invalid: " + names,
 			Hint: "after the restore, reissue each token and give it to its clients:\n" + `kubectl patch secret -n NAMESPACE NAME -p '{"data":{"token":null}}'`})
 	} else if key := contents.ServiceAccountKey; key != "" && key != serviceAccountKey(p) {
-		risks = append(risks, model.Problem{Host: model.Cluster, Summary: "the backup does not have the current service account key: the hosts keep the current key",
+		risks = append(risks, model.Problem{Code: "backup-older-token-key", Host: model.Cluster, Summary: "the backup does not have the current service account key: the hosts keep the current key",
 			Hint: "pods get new tokens. Tokens that were signed with a retired key stay invalid"})
 	}
 	wanted := p.Inventory.Cluster.Version
 	switch version := model.AsRelease(contents.KubernetesVersion); {
 	case version == "":
-		risks = append(risks, model.Problem{Host: model.Cluster, Summary: "the backup's Kubernetes version was not checked: it has no nodes and no API server pods",
+		risks = append(risks, model.Problem{Code: "backup-not-checked", Host: model.Cluster, Summary: "the backup's Kubernetes version was not checked: it has no nodes and no API server pods",
 			Hint: "make sure that it is not the backup of an empty cluster"})
 	case inventory.MinorsBetween(version, wanted) == 1:
-		risks = append(risks, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("the backup is from before the upgrade from Kubernetes %s: the cluster stays at %s", version, wanted),
+		risks = append(risks, model.Problem{Code: "backup-before-upgrade", Host: model.Cluster, Summary: fmt.Sprintf("the backup is from before the upgrade from Kubernetes %s: the cluster stays at %s", version, wanted),
 			Hint: "changes that you made to your own objects for the upgrade are lost; repeat them after the restore"})
 	}
 	if slices.ContainsFunc(contents.Keys.Keys(), resource.StorageKey.KMS) {
-		risks = append(risks, model.Problem{Host: model.Cluster, Summary: "kinstall can't check whether the KMS plugin can still decrypt the backup",
+		risks = append(risks, model.Problem{Code: "backup-not-checked", Host: model.Cluster, Summary: "kinstall can't check whether the KMS plugin can still decrypt the backup",
 			Hint: "make sure that the KMS has all key versions that were in use when the backup was taken"})
 	}
 	return risks

@@ -25,12 +25,12 @@ func (r Planner) backupKeys(p *model.Index, holders []keyring.Holder, _ model.Ob
 			path := component.EncryptionKeyName(p.Inventory, stored.Name)
 			switch {
 			case stored.Secret() && exists && file.Fingerprint != stored.Fingerprint:
-				problems = append(problems, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("the backup's %s were encrypted with a different key that has the same name as %s", name, path),
+				problems = append(problems, model.Problem{Code: "backup-key-differs", Host: model.Cluster, Summary: fmt.Sprintf("the backup's %s were encrypted with a different key that has the same name as %s", name, path),
 					Hint: r.replaceKeyHint(p, stored, holders) + again})
 			case stored.Secret() && !exists, !ok:
-				problems = append(problems, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("the backup's %s are encrypted with the %s, which is not available", name, stored), Hint: keys.ProvideHint(p, stored, r.argument()) + again})
+				problems = append(problems, model.Problem{Code: "backup-key-missing", Host: model.Cluster, Summary: fmt.Sprintf("the backup's %s are encrypted with the %s, which is not available", name, stored), Hint: keys.ProvideHint(p, stored, r.argument()) + again})
 			case len(p.Keyring) == 0 && key != resource.InTheClear():
-				problems = append(problems, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("the backup's %s are encrypted with the %s, and the inventory has no encryption block", name, stored), Hint: keys.ProvideHint(p, stored, r.argument()) + again})
+				problems = append(problems, model.Problem{Code: "backup-needs-encryption", Host: model.Cluster, Summary: fmt.Sprintf("the backup's %s are encrypted with the %s, and the inventory has no encryption block", name, stored), Hint: keys.ProvideHint(p, stored, r.argument()) + again})
 			default:
 				needed[name] = append(needed[name], key)
 			}

@@ -85,7 +85,7 @@ func (s steps) addSteps(g *order.Graph) {
 		step := &model.Step{Host: host, Resource: res, After: model.SortedIDs(awaits)}
 		change, err := res.Diff(g.Observed.Facts(host))
 		if err != nil {
-			g.Problems = append(g.Problems, model.Problem{Host: host, Summary: err.Error(), Hint: ""})
+			g.Problems = append(g.Problems, model.Problem{Code: model.CodeStepRefused, Host: host, Step: step.ID(), Summary: err.Error()})
 		}
 		items = append(items, model.Item{Step: step, Change: &change})
 		return step.ID()

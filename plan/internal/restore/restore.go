@@ -83,8 +83,8 @@ func (r Planner) Destructive(d *apply.Delta) []model.DestructiveChange {
 		return d.Losses()
 	}
 	return append([]model.DestructiveChange{
-		{Impact: inventory.ImpactDataLoss, Summary: fmt.Sprintf("the restore discards everything that was written after the snapshot (%s)", r.Snapshot), Hint: "`kinstall restore -undo` returns to the data that etcd has now"},
-		{Impact: inventory.ImpactAPIOutage, Summary: "the API is unavailable while etcd is restored on " + strings.Join(hosts, ", ")},
+		{Code: "restore-discards-writes", Impact: inventory.ImpactDataLoss, Summary: fmt.Sprintf("the restore discards everything that was written after the snapshot (%s)", r.Snapshot), Hint: "`kinstall restore -undo` returns to the data that etcd has now"},
+		{Code: "api-outage", Impact: inventory.ImpactAPIOutage, Summary: "the API is unavailable while etcd is restored on " + strings.Join(hosts, ", ")},
 	}, d.Losses()...)
 }
 
@@ -158,12 +158,12 @@ func (r Planner) checkRestore(d *apply.Delta, members []resource.EtcdRestore) []
 	problems := r.checkBackup(d.Plan)
 	for _, m := range members {
 		if d.Unreachable[m.Name] != nil {
-			problems = append(problems, model.Problem{Host: m.Name, Summary: "can't be reached, and a restore needs every etcd member",
+			problems = append(problems, model.Problem{Code: "restore-unreachable", Host: m.Name, Summary: "can't be reached, and a restore needs every etcd member",
 				Hint: "bring the host back. If it is lost permanently, remove it from the inventory or replace it"})
 		}
 	}
 	if d.Upgrade != nil {
-		problems = append(problems, model.Problem{Host: model.Cluster, Summary: "the inventory specifies other versions than the hosts run, and a restore does not change versions",
+		problems = append(problems, model.Problem{Code: "restore-versions", Host: model.Cluster, Summary: "the inventory specifies other versions than the hosts run, and a restore does not change versions",
 			Hint: "set the versions that the hosts run, restore, and then upgrade. If an upgrade was interrupted, finish it first:\nkinstall apply " + model.ShellWord(d.Plan.Inventory.Path)})
 	}
 	return problems

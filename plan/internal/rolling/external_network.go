@@ -64,7 +64,7 @@ func (u updates) checkExternalNetwork(turns []Turn) (risks []model.Problem) {
 	}
 	if len(hosts) > 0 {
 		slices.Sort(hosts)
-		risks = append(risks, model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("the rolling update does not wait for %s to be Ready: each is not Ready now, or its pod network is being replaced", model.SomeHosts(slices.Compact(hosts))),
+		risks = append(risks, model.Problem{Code: "readiness-not-checked", Host: model.Cluster, Summary: fmt.Sprintf("the rolling update does not wait for %s to be Ready: each is not Ready now, or its pod network is being replaced", model.SomeHosts(slices.Compact(hosts))),
 			Hint: "check these nodes after the apply: kubectl get nodes"})
 	}
 	return risks

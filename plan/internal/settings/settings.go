@@ -85,24 +85,25 @@ func (s settingChange) refusal(rule inventory.ChangeRule) model.Problem {
 	if s.text != "" {
 		reason = s.text
 	}
-	return model.Problem{Host: s.host, Summary: fmt.Sprintf("%s can't change: the %s has %s, the inventory has %s; %s", s.setting, owner, settingValue(s.current), settingValue(s.wanted), reason), Hint: rule.Remedy}
+	return model.Problem{Code: "immutable-setting", Host: s.host, Summary: fmt.Sprintf("%s can't change: the %s has %s, the inventory has %s; %s", s.setting, owner, settingValue(s.current), settingValue(s.wanted), reason), Hint: rule.Remedy}
 }
 
 // causes reports whether a problem is only a consequence of the refused change.
 func (s settingChange) causes(p model.Problem) bool {
 	switch s.setting {
 	case "cluster.name":
-		return strings.HasPrefix(p.Summary, "belongs to the cluster")
+		return p.Code == model.CodeOtherCluster
 	case "cluster.service_cidr", "cluster.service_cidr_v6":
-		return strings.HasPrefix(p.Summary, string(health.DNSServiceID)+":") || strings.HasPrefix(p.Summary, "Service kube-dns can't get the address")
+		return p.Code == model.CodeDNSAddress || p.Step == model.NewStepID(model.Cluster, health.DNSServiceID)
 	case "cluster.pod_cidr", "cluster.pod_cidr_v6":
-		return strings.HasPrefix(p.Summary, string(resource.Node{}.ID()))
+		return p.Step.Kind() == resource.KindNode
 	case "host.pod_subnet", "host.pod_subnet_v6":
-		return strings.HasPrefix(p.Summary, string(resource.Node{Name: s.host}.ID())+":")
+		return p.Step == model.NewStepID(model.Cluster, resource.Node{Name: s.host}.ID())
 	case "etcd.data_dir":
 		// The etcd checks looked for the data in the new directory, so their problems are
 		// misleading.
-		return (p.Host == s.host || p.Host == model.Cluster) && strings.Contains(p.Summary, "etcd")
+		family, _, _ := strings.Cut(p.Code, "-")
+		return (p.Host == s.host || p.Host == model.Cluster) && family == "etcd"
 	}
 	return false
 }
@@ -133,7 +134,7 @@ func settingDisruptions(changes []settingChange) []model.Disruption {
 		case len(names) > 1:
 			place, text = model.Cluster, text+" on "+model.SomeHosts(names)
 		}
-		disruptions = append(disruptions, model.Disruption{Problem: model.Problem{Host: place, Summary: text + ": " + rule.Effect, Hint: rule.Remedy}, Setting: change.setting, Impact: rule.Impact, Hosts: names})
+		disruptions = append(disruptions, model.Disruption{Problem: model.Problem{Code: "disruptive-setting", Host: place, Summary: text + ": " + rule.Effect, Hint: rule.Remedy}, Setting: change.setting, Impact: rule.Impact, Hosts: names})
 	}
 	return disruptions
 }

@@ -67,5 +67,5 @@ func Refusal(x *model.Index, observed model.Observed) *model.Problem {
 	if x.Inventory.Cluster.ImportedFrom != "" {
 		hint = "the pki directory does not have that cluster's CA. Use the directory that the import wrote, or import the cluster into an empty directory:\nkinstall import -out inventory.hcl " + login
 	}
-	return &model.Problem{Host: model.Cluster, Summary: fmt.Sprintf("kubeadm manages a running cluster on %s", model.Enumerate(hosts)), Hint: hint}
+	return &model.Problem{Code: "kubeadm-cluster", Host: model.Cluster, Summary: fmt.Sprintf("kubeadm manages a running cluster on %s", model.Enumerate(hosts)), Hint: hint}
 }

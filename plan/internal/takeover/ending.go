@@ -33,18 +33,18 @@ func (e Ending) Diff(v model.View) *apply.Delta {
 	switch {
 	case len(d.Unreachable)+len(d.Problems) > 0:
 	case p.Inventory.Cluster.ImportedFrom == "":
-		d.Problems = []model.Problem{{Host: model.Cluster, Summary: "the inventory was not imported from kubeadm", Hint: "use the inventory that `kinstall import` wrote; its cluster block has imported_from"}}
+		d.Problems = []model.Problem{{Code: "not-imported", Host: model.Cluster, Summary: "the inventory was not imported from kubeadm", Hint: "use the inventory that `kinstall import` wrote; its cluster block has imported_from"}}
 	case e.Rollback:
 		if obstacles := c.rollbackObstacles(v); len(obstacles) > 0 {
-			d.Problems = []model.Problem{{Host: model.Cluster, Summary: "a rollback to kubeadm is not possible: " + strings.Join(obstacles, "; "),
+			d.Problems = []model.Problem{{Code: "takeover-no-rollback", Host: model.Cluster, Summary: "a rollback to kubeadm is not possible: " + strings.Join(obstacles, "; "),
 				Hint: "kubeadm's saved files describe the cluster as it was imported. If you have only edited the inventory or added workers, undo that first"}}
 			break
 		}
 		d.Items = c.Rollback(observed)
 	case len(c.Pending(observed)) > 0:
-		d.Problems = []model.Problem{{Host: model.Cluster, Summary: "the takeover can't be finalized, because it is not complete on " + model.SomeHosts(c.Pending(observed)), Hint: "complete it first:\nkinstall apply " + file}}
+		d.Problems = []model.Problem{{Code: "takeover-incomplete", Host: model.Cluster, Summary: "the takeover can't be finalized, because it is not complete on " + model.SomeHosts(c.Pending(observed)), Hint: "complete it first:\nkinstall apply " + file}}
 	case len(v.Leaving) > 0:
-		d.Problems = []model.Problem{{Host: model.Cluster, Summary: "the takeover can't be finalized, because " + v.Leaving[0].Name + " is missing from the inventory",
+		d.Problems = []model.Problem{{Code: "takeover-host-missing", Host: model.Cluster, Summary: "the takeover can't be finalized, because " + v.Leaving[0].Name + " is missing from the inventory",
 			Hint: "use the inventory of the last apply. To remove the host, apply this inventory first"}}
 	default:
 		d.Items = c.Finalize(observed)
@@ -102,11 +102,11 @@ func (e Ending) Destructive(d *apply.Delta) []model.DestructiveChange {
 	switch {
 	case !e.Rollback && len(d.Items) > 0:
 		return []model.DestructiveChange{
-			{Impact: inventory.ImpactDataLoss, Summary: "kubeadm's configuration and the saved copies of its files are deleted, so the cluster can't be returned to kubeadm", Hint: "to keep the rollback possible, finalize later; kinstall can manage the cluster without it"},
-			{Impact: inventory.ImpactCredentials, Summary: "`kubeadm join`, `kubeadm upgrade` and kubeadm's bootstrap tokens stop working"},
+			{Code: "takeover-finalized", Impact: inventory.ImpactDataLoss, Summary: "kubeadm's configuration and the saved copies of its files are deleted, so the cluster can't be returned to kubeadm", Hint: "to keep the rollback possible, finalize later; kinstall can manage the cluster without it"},
+			{Code: "kubeadm-commands-stop", Impact: inventory.ImpactCredentials, Summary: "`kubeadm join`, `kubeadm upgrade` and kubeadm's bootstrap tokens stop working"},
 		}
 	case e.Rollback && len(d.Plan.ControlPlane) < 3 && slices.ContainsFunc(d.Items, changesServer):
-		return []model.DestructiveChange{{Impact: inventory.ImpactAPIOutage, Summary: "the API is unavailable while etcd and the API server restart with kubeadm's files"}}
+		return []model.DestructiveChange{{Code: "api-outage", Impact: inventory.ImpactAPIOutage, Summary: "the API is unavailable while etcd and the API server restart with kubeadm's files"}}
 	}
 	return nil
 }

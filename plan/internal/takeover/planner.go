@@ -39,17 +39,17 @@ func (t Planner) Diff(v model.View) *apply.Delta {
 	}
 	switch {
 	case v.Plan.Inventory.Cluster.ImportedFrom == "":
-		d.Problems = []model.Problem{{Host: model.Cluster, Summary: "cluster.imported_from was removed, but the takeover from kubeadm is not finalized",
+		d.Problems = []model.Problem{{Code: "takeover-not-finalized", Host: model.Cluster, Summary: "cluster.imported_from was removed, but the takeover from kubeadm is not finalized",
 			Hint: "set imported_from = \"kubeadm\" again. You can remove it after:\nkinstall import -finalize " + file}}
 	case len(pending) > 0:
 		if problems := t.problems(c, d); len(problems) > 0 {
 			d.Problems = problems
 		}
-		d.Risks = append(d.Risks, model.Problem{Host: model.Cluster, Summary: "kinstall takes over " + model.SomeHosts(pending) + " from kubeadm, and restarts each component once; pods keep running",
+		d.Risks = append(d.Risks, model.Problem{Code: "takeover", Host: model.Cluster, Summary: "kinstall takes over " + model.SomeHosts(pending) + " from kubeadm, and restarts each component once; pods keep running",
 			Hint: "don't run kubeadm on these hosts any more. To return to kubeadm: `kinstall import -rollback " + file + "`"})
 	case d.Summary().Changes() > 0:
 		if changed := c.Changed(v.Observed, hosts); len(changed) > 0 {
-			d.Risks = append(d.Risks, model.Problem{Host: model.Cluster, Summary: "a rollback to kubeadm is not possible after a change of " + model.Enumerate(changed),
+			d.Risks = append(d.Risks, model.Problem{Code: "takeover-loses-rollback", Host: model.Cluster, Summary: "a rollback to kubeadm is not possible after a change of " + model.Enumerate(changed),
 				Hint: "to delete kubeadm's files and objects: `kinstall import -finalize " + file + "`"})
 		}
 	}
@@ -91,7 +91,7 @@ func (t Planner) problems(c Cluster, d *apply.Delta) []model.Problem {
 	}
 	add(len(conflicts) == 0 && len(d.Members) > 0, "a change of etcd's members")
 	if len(conflicts) > 0 {
-		return []model.Problem{{Host: model.Cluster, Summary: "the takeover from kubeadm can't be combined with " + model.Enumerate(conflicts),
+		return []model.Problem{{Code: "takeover-conflict", Host: model.Cluster, Summary: "the takeover from kubeadm can't be combined with " + model.Enumerate(conflicts),
 			Hint: "first apply the inventory as `kinstall import` wrote it, to all hosts. Make other changes afterwards"}}
 	}
 	if c.Begun(d.Observed) || len(d.Unreachable) > 0 {
@@ -100,7 +100,7 @@ func (t Planner) problems(c Cluster, d *apply.Delta) []model.Problem {
 	members, err := d.Observed.Cluster.EtcdMembers()
 	_, noAPI := d.Observed.Cluster.Node(c.Pending(d.Observed)[0])
 	if err != nil || !members.Quorum || noAPI != nil {
-		return []model.Problem{{Host: model.Cluster, Summary: "the takeover from kubeadm needs a working etcd and API",
+		return []model.Problem{{Code: "takeover-needs-api", Host: model.Cluster, Summary: "the takeover from kubeadm needs a working etcd and API",
 			Hint: "repair the cluster first; `crictl ps -a` and `journalctl -u kubelet` on a control-plane node show what is down"}}
 	}
 	return nil

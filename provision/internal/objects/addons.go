@@ -21,7 +21,7 @@ type Appliers struct {
 	flush func(ctx context.Context, hosts []string) error // writes the state files
 
 	// Deferred steps compare their effects with what the plan has announced.
-	destructive   []plan.DestructiveChange
+	deletedData   []string
 	contested     []plan.ContestedAddon
 	removedAddons map[string]fact.Record
 	releases      sync.Map // the *cluster.Release that was applied, by add-on
@@ -41,7 +41,7 @@ func New(s *step.Session, flush func(ctx context.Context, hosts []string) error)
 //
 // Call it before the first step.
 func (ap *Appliers) Claim() {
-	ap.destructive, ap.contested, ap.removedAddons = ap.Delta.Destructive(), ap.Delta.ContestedAddons(), removedAddons(ap.Delta)
+	ap.deletedData, ap.contested, ap.removedAddons = ap.Delta.DeletedData(), ap.Delta.ContestedAddons(), removedAddons(ap.Delta)
 	for _, item := range ap.Delta.Items {
 		record, id := item.Change.Record, item.Step.Resource.ID()
 		if id.Kind() == resource.KindAddon {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
@@ -56,7 +55,7 @@ func (ap *Appliers) Object(ctx context.Context, t *step.Task, o resource.Object)
 // checkAnnounced returns an error if a deferred step would delete data that the plan did not name.
 func (ap *Appliers) checkAnnounced(data []string) error {
 	for _, name := range data {
-		if !slices.ContainsFunc(ap.destructive, func(c plan.DestructiveChange) bool { return strings.Contains(c.Summary+",", name+",") }) {
+		if !slices.Contains(ap.deletedData, name) {
 			return fmt.Errorf("this would delete %s, which the plan did not show: %w", name, cluster.ErrMoved)
 		}
 	}
