@@ -52,7 +52,7 @@ func TestNewestBackup(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got, ok := newest(); !ok || got != (Backup{time.Date(2027, 1, 2, 3, 4, 5, 0, time.UTC), 3}) {
+	if got, ok := newest(); !ok || got != (Backup{Taken: time.Date(2027, 1, 2, 3, 4, 5, 0, time.UTC), Size: 3}) {
 		t.Errorf("%+v, %t", got, ok)
 	}
 	inv.Backup.Enabled = false

@@ -103,9 +103,9 @@ esac`)
 
 	expired, cancel := context.WithDeadline(t.Context(), time.Time{})
 	defer cancel()
-	for unit, suffix := range map[string]string{"haproxy.service": "; on emei, " + want, "nginx.service": ""} {
+	for unit, cause := range map[string]string{"haproxy.service": "on emei, " + want, "nginx.service": ""} {
 		err := realChecks(f.executor()).Gate(expired, resource.Gate{Watches: []resource.Process{{Host: "emei", Unit: unit}}}, func(string) {})
-		if err.Error() != "timed out"+suffix {
+		if timeout, got, _ := strings.Cut(err.Error(), "; "); !strings.HasPrefix(timeout, "timed out") || got != cause {
 			t.Errorf("waiting for %s: %v", unit, err)
 		}
 	}

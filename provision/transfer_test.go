@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/internal/step"
@@ -154,6 +155,9 @@ func TestImageOnTheHostIsNotUploaded(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			releases := &localReleases{files: map[string]string{}}
 			f := newFleet(t, fleet.Options{}, "shaolin")
+			if tt.docker {
+				f.inventory.Runtime.Kind = inventory.RuntimeDocker
+			}
 			h := f.hosts["shaolin"]
 			h.program(t, "sync", "")
 			h.program(t, "docker", "echo sha256:"+tt.id)

@@ -32,7 +32,7 @@ func (ap *Appliers) EtcdKeys(ctx context.Context, t *step.Task, e resource.EtcdK
 }
 
 // RemoveEtcdKeys deletes the keys with a prefix.
-func (ap *Appliers) RemoveEtcdKeys(ctx context.Context, t *step.Task, o resource.Orphan) error {
+func (ap *Appliers) RemoveEtcdKeys(ctx context.Context, _ *step.Task, o resource.Orphan) error {
 	names := ap.Fleet.HostsWith(inventory.RoleEtcd)
 	if len(names) == 0 { // etcd is being removed too; delete the keys anyway, because its data may be reused later
 		for _, host := range ap.Fleet.Inventory.Hosts {

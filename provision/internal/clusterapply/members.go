@@ -14,7 +14,7 @@ import (
 // changeMemberList runs the given function, which adds, promotes or removes one etcd member. The
 // function must finish within gateTimeout. The functions in package cluster check the current
 // member list first, and retry while etcd temporarily rejects the change.
-func (ap *Appliers) changeMemberList(ctx context.Context, t *step.Task, change func(context.Context, []cluster.Member, *tls.Config) error) (fact.Record, error) {
+func (ap *Appliers) changeMemberList(ctx context.Context, change func(context.Context, []cluster.Member, *tls.Config) error) (fact.Record, error) {
 	members, config, err := ap.Fleet.Etcd(ctx, ap.EtcdMemberHosts())
 	if err != nil {
 		return fact.Record{}, err
@@ -26,7 +26,7 @@ func (ap *Appliers) changeMemberList(ctx context.Context, t *step.Task, change f
 
 // EtcdLearner adds a member without a vote.
 func (ap *Appliers) EtcdLearner(ctx context.Context, t *step.Task, l resource.EtcdLearner) (fact.Record, error) {
-	return ap.changeMemberList(ctx, t, func(ctx context.Context, members []cluster.Member, config *tls.Config) error {
+	return ap.changeMemberList(ctx, func(ctx context.Context, members []cluster.Member, config *tls.Config) error {
 		return cluster.AddLearner(ctx, members, config, l, t.Report)
 	})
 }
@@ -34,7 +34,7 @@ func (ap *Appliers) EtcdLearner(ctx context.Context, t *step.Task, l resource.Et
 // EtcdVoter promotes a learner once it has caught up. It fails early if the learner is in a
 // crash loop.
 func (ap *Appliers) EtcdVoter(ctx context.Context, t *step.Task, v resource.EtcdVoter) (fact.Record, error) {
-	return ap.changeMemberList(ctx, t, func(ctx context.Context, members []cluster.Member, config *tls.Config) error {
+	return ap.changeMemberList(ctx, func(ctx context.Context, members []cluster.Member, config *tls.Config) error {
 		ctx, end := context.WithCancelCause(ctx)
 		defer end(nil)
 		if learner := (resource.Process{Host: v.Entry.Name, Unit: resource.ID(plan.EtcdUnit).Name()}); ap.Fleet.Machines[learner.Host] != nil {
@@ -46,7 +46,7 @@ func (ap *Appliers) EtcdVoter(ctx context.Context, t *step.Task, v resource.Etcd
 
 // EtcdRemoval removes a member.
 func (ap *Appliers) EtcdRemoval(ctx context.Context, t *step.Task, r resource.EtcdRemoval) (fact.Record, error) {
-	return ap.changeMemberList(ctx, t, func(ctx context.Context, members []cluster.Member, config *tls.Config) error {
+	return ap.changeMemberList(ctx, func(ctx context.Context, members []cluster.Member, config *tls.Config) error {
 		return cluster.Remove(ctx, members, config, r, t.Report)
 	})
 }

@@ -40,7 +40,7 @@ func (ap *Appliers) Node(ctx context.Context, t *step.Task, n resource.Node) (fa
 }
 
 // RemoveNode deletes a Node object.
-func (ap *Appliers) RemoveNode(ctx context.Context, t *step.Task, o resource.Orphan) error {
+func (ap *Appliers) RemoveNode(ctx context.Context, _ *step.Task, o resource.Orphan) error {
 	return ap.Nodes.Remove(ctx, o.Was.Name())
 }
 
@@ -65,7 +65,7 @@ func (ap *Appliers) Drain(ctx context.Context, t *step.Task, d resource.Drain) (
 //
 // The control-plane nodes also list the host in their own state files. The executor deletes that
 // record afterwards, as it does for every removed resource.
-func (ap *Appliers) RemoveHost(ctx context.Context, t *step.Task, o resource.Orphan) error {
+func (ap *Appliers) RemoveHost(ctx context.Context, _ *step.Task, o resource.Orphan) error {
 	if !slices.Contains(ap.Delta.Hosts(), o.Was.Name()) {
 		return nil
 	}

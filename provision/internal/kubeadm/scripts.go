@@ -1,5 +1,5 @@
-// Package kubeadm builds the shell scripts that take over a host's services from kubeadm, return
-// them to kubeadm, and delete kubeadm's files. It runs nothing itself.
+// Package kubeadm takes over a host's services from kubeadm, returns them to kubeadm, and deletes
+// kubeadm's files.
 //
 // The scripts restore files from the originals that a host saves before its first change (see
 // fact.OriginalsPath). Each script can run again after an interruption.

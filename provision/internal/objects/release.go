@@ -40,7 +40,7 @@ func (ap *Appliers) Release(ctx context.Context, t *step.Task, r resource.Releas
 		}
 		release := fleet.ObservedRelease(ap.Delta.Observed, r.ID().Name())
 		if t.Change.Action == resource.Deferred {
-			if release, err = ap.observeRelease(ctx, t, client, r, versions); err != nil || r.LeftAlone(release.Release) {
+			if release, err = ap.observeRelease(ctx, client, r, versions); err != nil || r.LeftAlone(release.Release) {
 				return err
 			}
 		}
@@ -55,7 +55,7 @@ func (ap *Appliers) Release(ctx context.Context, t *step.Task, r resource.Releas
 // observeRelease renders a Helm chart and compares it with the installed release. This normally
 // happens at plan time; observeRelease is for releases that the plan had to defer until apply. Call
 // it after the release's dependencies have been applied.
-func (ap *Appliers) observeRelease(ctx context.Context, t *step.Task, client *cluster.Client, r resource.Release, versions []string) (*cluster.Release, error) {
+func (ap *Appliers) observeRelease(ctx context.Context, client *cluster.Client, r resource.Release, versions []string) (*cluster.Release, error) {
 	chart, err := ap.Fleet.Chart(ctx, r.ID().Name())
 	if err != nil {
 		return nil, err
