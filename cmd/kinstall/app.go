@@ -11,14 +11,24 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
+	"github.com/kinstall/kinstall/cmd/internal/terminal"
 	"github.com/kinstall/kinstall/internal/redact"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/plan/render"
 )
 
+// backend holds the functions that tests replace with fakes.
+type backend struct {
+	pipeline.Backend
+	bundle func(context.Context, *inventory.Inventory, *inventory.Lock, *bundleDir) error
+}
+
 // app holds the state of one kinstall process: its streams, its backend and its signal handling.
 type app struct {
-	console
+	terminal.Console
 	backend       backend
 	cancel        context.CancelFunc
 	onPanic       chan *panics.Error // receives panics of background goroutines; the first one ends the program
@@ -45,10 +55,10 @@ const (
 // run executes a command line and returns the exit code. It also handles signals. If kinstall is
 // not connected to any host, a signal ends the program immediately. Otherwise the first signal
 // cancels the command, which then stops cleanly, and a second signal aborts the program.
-func run(c console, b backend, signals <-chan os.Signal, args []string) int {
+func run(c terminal.Console, b backend, signals <-chan os.Signal, args []string) int {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	a := &app{console: c, backend: b, cancel: cancel, onPanic: make(chan *panics.Error, 1)}
+	a := &app{Console: c, backend: b, cancel: cancel, onPanic: make(chan *panics.Error, 1)}
 	done := make(chan int, 1)
 	go func() { done <- a.execute(ctx, args) }()
 	for {
@@ -57,14 +67,14 @@ func run(c console, b backend, signals <-chan os.Signal, args []string) int {
 			return code
 		case fault := <-a.onPanic:
 			a.crash(fault)
-			return exitPanic
+			return exit.Panic
 		case sig := <-signals:
 			ends := a.interrupt(sig)
-			if c.handled != nil {
-				c.handled()
+			if c.Handled != nil {
+				c.Handled()
 			}
 			if ends {
-				return exitInterrupted
+				return exit.Interrupted
 			}
 		}
 	}
@@ -78,9 +88,9 @@ func (a *app) interrupt(sig os.Signal) (ends bool) {
 	case a.phase == paging && sig == os.Interrupt:
 		return false // the pager also receives the signal and handles it
 	case a.interrupted && a.phase == applying:
-		fmt.Fprintln(a.err, "\nAborted. Running steps may be incomplete; the next apply detects and completes them.")
+		fmt.Fprintln(a.Err, "\nAborted. Running steps may be incomplete; the next apply detects and completes them.")
 	case a.interrupted:
-		fmt.Fprintln(a.err, "\nAborted; no step was running.")
+		fmt.Fprintln(a.Err, "\nAborted; no step was running.")
 	case a.phase == local || a.phase == paging:
 		a.printNoticeLocked("Interrupted; nothing was changed.")
 	default:
@@ -121,10 +131,10 @@ func (a *app) printNoticeLocked(text string) {
 		a.notice(text)
 		return
 	}
-	if a.errTerminal {
+	if a.ErrTerminal {
 		text = "\r\x1b[K" + text // erase any status line
 	}
-	fmt.Fprintln(a.err, text)
+	fmt.Fprintln(a.Err, text)
 }
 
 // startApplying enters the applying phase. In this phase, messages are printed with the notice
@@ -145,14 +155,14 @@ func (a *app) startApplying(notice func(string)) (end func()) {
 // execute runs the command in args, prints any error and returns the exit code.
 func (a *app) execute(ctx context.Context, args []string) int {
 	err := panics.Recover(func() error { return a.dispatch(ctx, args) })
-	code := codeOf(err)
-	var exit *exitError
+	code := exit.CodeOf(err)
+	var ended *exit.Error
 	var fault *panics.Error
 	switch {
 	case errors.As(err, &fault):
 		a.printPanic(fault)
-	case err == nil, errors.As(err, &exit) && exit.err == nil:
-	case code == exitInterrupted && !errors.As(err, &exit):
+	case err == nil, errors.As(err, &ended) && ended.Err == nil:
+	case code == exit.Interrupted && !errors.As(err, &ended):
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		if a.phase != exited { // in the exited phase, a.interrupt has already printed this message
@@ -171,15 +181,15 @@ func (a *app) printError(err error) {
 		if i > 0 {
 			lead = "       "
 		}
-		fmt.Fprintln(a.err, lead+render.Clean(line))
+		fmt.Fprintln(a.Err, lead+render.Clean(line))
 	}
-	if hint := hintOf(err); hint != "" {
+	if hint := exit.HintOf(err); hint != "" {
 		for i, line := range strings.Split(hint, "\n") {
 			lead := "Hint:  "
 			if i > 0 {
 				lead = "       "
 			}
-			fmt.Fprintln(a.err, lead+render.Clean(line))
+			fmt.Fprintln(a.Err, lead+render.Clean(line))
 		}
 	}
 }
@@ -187,7 +197,7 @@ func (a *app) printError(err error) {
 func (a *app) dispatch(ctx context.Context, args []string) error {
 	root := &cli.App{
 		Name: "kinstall", HelpName: "kinstall",
-		Writer: a.out, ErrWriter: a.err, Reader: a.in,
+		Writer: a.Out, ErrWriter: a.Err, Reader: a.In,
 		HideHelp: true, HideVersion: true,
 		DisableSliceFlagSeparator: true, // variable values may contain commas
 		ExitErrHandler:            func(*cli.Context, error) {},
@@ -242,12 +252,12 @@ func (a *app) overview(root *cli.App, asked bool) error {
 	if asked {
 		return a.print(overviewText(root))
 	}
-	fmt.Fprint(a.err, overviewText(root))
-	return silently(exitFailure)
+	fmt.Fprint(a.Err, overviewText(root))
+	return exit.Silently(exit.Failure)
 }
 
 func (a *app) print(text string) error {
-	_, err := fmt.Fprint(a.out, text)
+	_, err := fmt.Fprint(a.Out, text)
 	return err
 }
 
@@ -260,7 +270,7 @@ func setUpHelp(c *cli.Command) {
 	}
 	c.Flags = append(c.Flags, help)
 	c.OnUsageError = func(_ *cli.Context, err error, _ bool) error {
-		return usageError(seeHelp(c), "kinstall %s: %s", c.Name, parseErrorText(c, err))
+		return exit.Usage(seeHelp(c), "kinstall %s: %s", c.Name, parseErrorText(c, err))
 	}
 }
 
@@ -272,9 +282,9 @@ func inventoryFile(ctx *cli.Context) (string, error) {
 	case len(args) == 1 && args[0] != "":
 		return args[0], nil
 	case len(args) == 0 || args[0] == "":
-		return "", usageError(fmt.Sprintf("for example: kinstall %s inventory.hcl", ctx.Command.Name), "kinstall %s: no inventory file was given", ctx.Command.Name)
+		return "", exit.Usage(fmt.Sprintf("for example: kinstall %s inventory.hcl", ctx.Command.Name), "kinstall %s: no inventory file was given", ctx.Command.Name)
 	default:
-		return "", usageError("separate multiple values of a flag with commas: -limit emei,shaolin",
+		return "", exit.Usage("separate multiple values of a flag with commas: -limit emei,shaolin",
 			"kinstall %s: expected one inventory, got %s", ctx.Command.Name, strings.Join(args, " "))
 	}
 }

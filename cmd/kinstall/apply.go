@@ -13,6 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/cmd/kinstall/progress"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/panics"
@@ -69,16 +70,16 @@ func (a *app) apply(c *cli.Context) error {
 	}
 	if !c.Bool("yes") && approved == nil {
 		if c.Bool("json") {
-			return usageError("add -yes", "kinstall apply: -json cannot prompt for confirmation")
+			return exit.Usage("add -yes", "kinstall apply: -json cannot prompt for confirmation")
 		}
 		// The prompt needs a terminal. Don't report a missing terminal if the inventory file is
 		// missing too, because the inventory loader's error is more useful.
-		if _, missing := os.Stat(c.Args().First()); missing == nil && !a.inTerminal {
-			return usageError("add -yes to apply without confirmation, or run `kinstall plan` to review the changes first", "kinstall apply: there is no terminal for the confirmation prompt")
+		if _, missing := os.Stat(c.Args().First()); missing == nil && !a.InTerminal {
+			return exit.Usage("add -yes to apply without confirmation, or run `kinstall plan` to review the changes first", "kinstall apply: there is no terminal for the confirmation prompt")
 		}
 	}
 	if timeout := c.Duration("confirm-timeout"); timeout < shortestConfirmTimeout {
-		return usageError(fmt.Sprintf("set it to at least %s, for example -confirm-timeout 1m30s", shortestConfirmTimeout),
+		return exit.Usage(fmt.Sprintf("set it to at least %s, for example -confirm-timeout 1m30s", shortestConfirmTimeout),
 			"kinstall apply: -confirm-timeout %s is too short to reconnect to a host", timeout)
 	}
 	r, err := requestOf(c)
@@ -88,13 +89,13 @@ func (a *app) apply(c *cli.Context) error {
 	if approved != nil {
 		r = approved.request(r)
 	}
-	file := r.file
+	file := r.File
 	s, err := a.survey(c, r, "kinstall apply")
 	if err != nil {
 		return err
 	}
 	defer s.close()
-	if err := checkKubeconfigFlag(c, s.delta.Plan.Inventory); err != nil {
+	if err := checkKubeconfigFlag(c, s.Delta.Plan.Inventory); err != nil {
 		return err
 	}
 	if err := a.showBeforeApply(c, approved, s); err != nil {
@@ -104,37 +105,37 @@ func (a *app) apply(c *cli.Context) error {
 	if approved != nil {
 		commandLine = approved.planCommandLine() // -skip-unreachable cannot be added to a saved plan, so suggest a new plan
 	}
-	if err := blockingError(commandLine, s.delta); err != nil {
+	if err := blockingError(commandLine, s.Delta); err != nil {
 		return err
 	}
-	if s.delta.Summary().Changes() == 0 {
+	if s.Delta.Summary().Changes() == 0 {
 		// Run Apply although there are no changes. Apply adds the resources that are already up to
 		// date to each host's state file, which marks them as managed by kinstall.
-		report, err := s.fleet.Apply(c.Context, s.delta, func(provision.Event) {})
+		report, err := s.Fleet.Apply(c.Context, s.Delta, func(provision.Event) {})
 		if err == nil && c.Bool("json") {
-			err = a.event(newReportEvent(s.delta, report))
+			err = a.event(newReportEvent(s.Delta, report))
 		} else if err == nil {
-			err = a.print(skippedHostsText(s.delta))
+			err = a.print(skippedHostsText(s.Delta))
 		}
 		if err == nil {
 			err = a.saveKubeconfig(c, s)
 		}
-		return cmp.Or(err, blockedAddons(s.delta))
+		return cmp.Or(err, blockedAddons(s.Delta))
 	}
-	if err := a.authorize(c, s.delta, c.Bool("yes") || approved != nil, "\nApply these changes? Only 'yes' is accepted: ", "yes"); err != nil {
+	if err := a.authorize(c, s.Delta, c.Bool("yes") || approved != nil, "\nApply these changes? Only 'yes' is accepted: ", "yes"); err != nil {
 		return err
 	}
 	report, err := a.executePlan(c, s)
-	if err = a.reportResult(c, file, approved, s.delta, report, err); err == nil {
+	if err = a.reportResult(c, file, approved, s.Delta, report, err); err == nil {
 		err = a.saveKubeconfig(c, s)
 	}
-	return cmp.Or(err, blockedAddons(s.delta))
+	return cmp.Or(err, blockedAddons(s.Delta))
 }
 
 // showBeforeApply prints the changes that apply is about to make. If the user passed a saved plan,
 // it checks instead that the changes still match the saved plan.
 func (a *app) showBeforeApply(c *cli.Context, approved *approvedPlan, s *survey) error {
-	doc := render.NewDocument(s.delta)
+	doc := render.NewDocument(s.Delta)
 	s.brief = isBrief(c, doc)
 	format, err := formatOf(c)
 	if err != nil {
@@ -170,23 +171,23 @@ func (a *app) executePlan(c *cli.Context, s *survey) (*provision.Report, error) 
 	var display progress.Display
 	switch {
 	case c.Bool("json"):
-		display = progress.NewJSON(a.out, a.now)
-	case a.outTerminal && a.getenv("TERM") != "dumb":
-		fmt.Fprintln(a.out)
-		display = progress.NewLive(a.out, stepsPerHost(s.delta), a.dimensions, a.color(true, c.Bool("no-color")), a.now)
+		display = progress.NewJSON(a.Out, a.Now)
+	case a.OutTerminal && a.Getenv("TERM") != "dumb":
+		fmt.Fprintln(a.Out)
+		display = progress.NewLive(a.Out, stepsPerHost(s.Delta), a.Dimensions, a.Color(true, c.Bool("no-color")), a.Now)
 	default:
-		fmt.Fprintln(a.out)
-		defer fmt.Fprintln(a.out)
-		plain := progress.NewPlain(a.out, stepsPerHost(s.delta), a.now)
+		fmt.Fprintln(a.Out)
+		defer fmt.Fprintln(a.Out)
+		plain := progress.NewPlain(a.Out, stepsPerHost(s.Delta), a.Now)
 		display, plain.Brief = plain, s.brief
 	}
 	if s.brief {
-		display = progress.WithPhases(display, s.delta.PhaseTitles())
+		display = progress.WithPhases(display, s.Delta.PhaseTitles())
 	}
 	runner := progress.Start(display, a.fault)
 	defer runner.Stop()
 	defer a.startApplying(runner.Notice)()
-	return s.fleet.Apply(c.Context, s.delta, runner.Event)
+	return s.Fleet.Apply(c.Context, s.Delta, runner.Event)
 }
 
 // stepsPerHost counts the pending steps of each host, the local machine and the cluster, in the
@@ -229,15 +230,15 @@ func (a *app) reportResult(c *cli.Context, file string, approved *approvedPlan, 
 	case panicked(report, &fault):
 		return fault
 	case report.Interrupted:
-		return silently(exitInterrupted)
+		return exit.Silently(exit.Interrupted)
 	case err == nil:
 		return nil
 	case onlyStale(report):
-		return silently(exitStale)
+		return exit.Silently(exit.Stale)
 	case report.Count(provision.Failed) == 0:
 		return err // all steps succeeded, but saving the state failed
 	default:
-		return silently(exitFailure)
+		return exit.Silently(exit.Failure)
 	}
 }
 
@@ -275,7 +276,7 @@ type planEvent struct {
 
 // event prints one line of JSON.
 func (a *app) event(event any) error {
-	encoder := json.NewEncoder(a.out)
+	encoder := json.NewEncoder(a.Out)
 	encoder.SetEscapeHTML(false)
 	return encoder.Encode(event)
 }
@@ -283,24 +284,24 @@ func (a *app) event(event any) error {
 // The ask method prints a question and reads one line. It returns an error unless the line is
 // exactly the expected answer, so that an accidental keypress cannot start changes on hosts.
 func (a *app) ask(ctx context.Context, question, wanted string) error {
-	fmt.Fprint(a.out, question)
+	fmt.Fprint(a.Out, question)
 	answer := make(chan string, 1)
 	go func() {
-		line, err := bufio.NewReader(a.in).ReadString('\n')
+		line, err := bufio.NewReader(a.In).ReadString('\n')
 		// Treat the end of the input as an empty answer, and finish the line of the prompt.
 		if err != nil {
 			line = ""
-			fmt.Fprintln(a.out)
+			fmt.Fprintln(a.Out)
 		}
 		answer <- strings.TrimSpace(line)
 	}()
 	select {
 	case <-ctx.Done():
-		fmt.Fprintln(a.out)
+		fmt.Fprintln(a.Out)
 		return ctx.Err()
 	case text := <-answer:
 		if text != wanted {
-			return &exitError{code: exitFailure, err: errors.New("not confirmed, nothing was changed")}
+			return &exit.Error{Code: exit.Failure, Err: errors.New("not confirmed, nothing was changed")}
 		}
 		return nil
 	}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 )
 
 func TestApplyWritesKubeconfig(t *testing.T) {
@@ -25,9 +27,9 @@ func TestApplyWritesKubeconfig(t *testing.T) {
 			setup:   func(th *testHarness) { write(th.t, "admin.conf", "other clusters") },
 			content: "other clusters", err: "kinstall kubeconfig lab.hcl -out admin.conf -force",
 		},
-		"failed apply":      {setup: func(th *testHarness) { th.fleet.apply = failFirst(exitFailed("write file")) }, code: exitFailure},
-		"missing directory": {flags: "-kubeconfig missing/admin.conf", code: exitFailure, err: "the apply succeeded, but"},
-		"no Kubernetes":     {setup: dockerOnly, code: exitFailure, err: "omit -kubeconfig", refused: true},
+		"failed apply":      {setup: func(th *testHarness) { th.fleet.apply = failFirst(exitFailed("write file")) }, code: exit.Failure},
+		"missing directory": {flags: "-kubeconfig missing/admin.conf", code: exit.Failure, err: "the apply succeeded, but"},
+		"no Kubernetes":     {setup: dockerOnly, code: exit.Failure, err: "omit -kubeconfig", refused: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			th := newTestHarness(t)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/render"
@@ -35,13 +36,13 @@ func (a *app) approve(c *cli.Context) error {
 		return err
 	}
 	if inv.Kubelet.ServingCertificates != inventory.CertificatesRequested || !inv.Kubernetes() {
-		return usageError(fmt.Sprintf("set serving_certificates = %q in the kubelet block, and apply", inventory.CertificatesRequested), "the kubelets in %s do not create serving CSRs", inv.Path)
+		return exit.Usage(fmt.Sprintf("set serving_certificates = %q in the kubelet block, and apply", inventory.CertificatesRequested), "the kubelets in %s do not create serving CSRs", inv.Path)
 	}
 	become, err := a.becomePassword(c)
 	if err != nil {
 		return err
 	}
-	prepared, diags, err := a.backend.prepare(ctx, inv, lock, a.passphrase(c), "")
+	prepared, diags, err := a.backend.Prepare(ctx, inv, lock, a.passphrase(c), "")
 	if err != nil {
 		return err
 	}
@@ -57,7 +58,7 @@ func (a *app) approve(c *cli.Context) error {
 	if err := hosts.CheckAccess(ctx, controlPlane); err != nil {
 		return fmt.Errorf("did not connect to any host: %w", err)
 	}
-	decisions, err := hosts.ApproveRequests(ctx, prepared.plan)
+	decisions, err := hosts.ApproveRequests(ctx, prepared.Plan)
 	return a.printDecisions(ctx, decisions, err)
 }
 
@@ -67,7 +68,7 @@ func (a *app) approve(c *cli.Context) error {
 func (a *app) printDecisions(ctx context.Context, decisions []fleet.Decision, err error) error {
 	made, refused := 0, 0
 	for _, d := range decisions {
-		fmt.Fprintln(a.out, render.Clean(d.String()))
+		fmt.Fprintln(a.Out, render.Clean(d.String()))
 		if !d.Unknown {
 			made++
 		}
@@ -77,13 +78,13 @@ func (a *app) printDecisions(ctx context.Context, decisions []fleet.Decision, er
 	}
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return &exitError{code: exitInterrupted, err: fmt.Errorf("interrupted after %s", english.Count(made, "decision")), hint: "run the command again to process the remaining CSRs"}
+		return &exit.Error{Code: exit.Interrupted, Err: fmt.Errorf("interrupted after %s", english.Count(made, "decision")), Advice: "run the command again to process the remaining CSRs"}
 	case err != nil:
 		return err
 	case refused > 0:
 		return fmt.Errorf("%s denied", english.Count(refused, "CSR"))
 	case len(decisions) == 0:
-		fmt.Fprintln(a.out, "There are no pending CSRs.")
+		fmt.Fprintln(a.Out, "There are no pending CSRs.")
 	}
 	return nil
 }

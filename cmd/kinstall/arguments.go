@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan/spelling"
 )
 
@@ -22,7 +23,7 @@ func commandOf(args []string) (name string, rest []string, err error) {
 	case first == "-v" || first == "-version" || first == "--version":
 		return "version", nil, nil
 	case strings.HasPrefix(first, "-"):
-		return "", nil, usageError("`kinstall -h` shows the commands", "%s must come after the command, for example: kinstall plan inventory.hcl %s", first, first)
+		return "", nil, exit.Usage("`kinstall -h` shows the commands", "%s must come after the command, for example: kinstall plan inventory.hcl %s", first, first)
 	default:
 		return first, args[1:], nil
 	}
@@ -57,7 +58,7 @@ func reorderArgs(c *cli.Command, args []string) (reordered []string, help bool, 
 		flags = append(flags, arg)
 		if takesValue(flag) && !hasValue {
 			if i++; i == len(args) {
-				return nil, false, usageError(seeHelp(c), "kinstall %s: -%s needs a value", c.Name, name)
+				return nil, false, exit.Usage(seeHelp(c), "kinstall %s: -%s needs a value", c.Name, name)
 			}
 			flags = append(flags, args[i])
 		}
@@ -112,7 +113,7 @@ func unknownFlag(c *cli.Command, name string) error {
 	if like := spelling.Nearest(name, names); like != "" {
 		hint = fmt.Sprintf("did you mean -%s? %s", like, hint)
 	}
-	return usageError(hint, "kinstall %s: unknown flag -%s", c.Name, name)
+	return exit.Usage(hint, "kinstall %s: unknown flag -%s", c.Name, name)
 }
 
 func unknownCommand(root *cli.App, name string) error {
@@ -124,7 +125,7 @@ func unknownCommand(root *cli.App, name string) error {
 	if like := spelling.Nearest(name, names); like != "" {
 		hint = fmt.Sprintf("did you mean `kinstall %s`? %s", like, hint)
 	}
-	return usageError(hint, "unknown command %q", name)
+	return exit.Usage(hint, "unknown command %q", name)
 }
 
 // suggestionOr returns "did you mean …?" if word looks like a misspelling of one of the known
@@ -142,7 +143,7 @@ func assignments(c *cli.Command, words []string) (map[string]string, error) {
 	for _, word := range words {
 		name, value, ok := strings.Cut(word, "=")
 		if !ok || name == "" {
-			return nil, usageError("for example: -var version=1.37.3", "kinstall %s: -var %s is not NAME=VALUE", c.Name, word)
+			return nil, exit.Usage("for example: -var version=1.37.3", "kinstall %s: -var %s is not NAME=VALUE", c.Name, word)
 		}
 		values[name] = value
 	}

@@ -11,6 +11,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -30,13 +32,13 @@ host "kunlun" {
 func TestOnlyValidateWarnsAboutSinglePointsOfFailure(t *testing.T) {
 	const warning = "Single point of failure"
 	th := newTestHarness(t)
-	if code := th.run("validate", "lab.hcl"); code != exitOK || strings.Count(th.err.String(), warning) != 2 {
+	if code := th.run("validate", "lab.hcl"); code != exit.OK || strings.Count(th.err.String(), warning) != 2 {
 		t.Errorf("validate: %d\n%s", code, th.err.String())
 	}
-	if code := th.run("validate", "-json", "lab.hcl"); code != exitOK || strings.Count(th.out.String(), warning) != 2 {
+	if code := th.run("validate", "-json", "lab.hcl"); code != exit.OK || strings.Count(th.out.String(), warning) != 2 {
 		t.Errorf("validate -json: %d\n%s", code, th.out.String())
 	}
-	if code := th.run("plan", "lab.hcl"); code != exitOK || strings.Contains(th.err.String(), warning) {
+	if code := th.run("plan", "lab.hcl"); code != exit.OK || strings.Contains(th.err.String(), warning) {
 		t.Errorf("plan: %d\n%s", code, th.err.String())
 	}
 }
@@ -50,7 +52,7 @@ func TestDocumentedInventoriesHaveNoSinglePointOfFailure(t *testing.T) {
 			}
 			th := newTestHarness(t)
 			write(t, "inventory.hcl", string(regexp.MustCompile("(?s)```hcl\n(.*?)```").FindSubmatch(text)[1]))
-			if code := th.run("validate", "inventory.hcl"); code != exitOK || strings.Contains(th.err.String(), "Single point") {
+			if code := th.run("validate", "inventory.hcl"); code != exit.OK || strings.Contains(th.err.String(), "Single point") {
 				t.Errorf("%d\n%s", code, th.err.String())
 			}
 		})
@@ -85,7 +87,7 @@ func TestKubeconfigContexts(t *testing.T) {
 			if err := store.Create(resource.Authority{Name: plan.AuthorityKubernetes, CommonName: "kubernetes", Validity: 10 * 365 * 24 * time.Hour}); err != nil {
 				t.Fatal(err)
 			}
-			content, err := kubeconfig(t.Context(), inv, nil, login{user: tc.user, namespace: "shop"}, func(*plan.Plan) error { return nil })
+			content, err := pipeline.Kubeconfig(t.Context(), inv, nil, pipeline.Login{User: tc.user, Namespace: "shop"}, func(*plan.Plan) error { return nil })
 			if err != nil {
 				t.Fatal(err)
 			}

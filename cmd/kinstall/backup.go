@@ -13,6 +13,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/provision/addon"
@@ -68,13 +70,13 @@ func (a *app) archivePassphrase(c *cli.Context) (string, error) {
 	file := c.String("archive-passphrase-file")
 	switch {
 	case file != "" && c.Bool("no-encryption"):
-		return "", usageError("use only one of them", "kinstall %s: -archive-passphrase-file and -no-encryption can't be used together", c.Command.Name)
+		return "", exit.Usage("use only one of them", "kinstall %s: -archive-passphrase-file and -no-encryption can't be used together", c.Command.Name)
 	case c.Bool("no-encryption"):
 		return "", nil
 	case file != "":
 		return secretFrom("-archive-passphrase-file", file)
-	case a.password == nil:
-		return "", usageError("use -archive-passphrase-file FILE, or -no-encryption to write an unencrypted backup",
+	case a.Password == nil:
+		return "", exit.Usage("use -archive-passphrase-file FILE, or -no-encryption to write an unencrypted backup",
 			"kinstall %s: the backup needs a passphrase, but there is no terminal for the prompt", c.Command.Name)
 	}
 	return a.askNewPassphrase("the backup")
@@ -88,19 +90,19 @@ func (a *app) backup(c *cli.Context, from, out string) (path, secret string, err
 		return "", "", err
 	}
 	l := a.read(r)
-	if err := a.diagnoseFor(c, l.files, l.diags); err != nil {
+	if err := a.diagnoseFor(c, l.Files, l.Diags); err != nil {
 		return "", "", err
 	}
-	inv := l.inv
+	inv := l.Inventory
 	if err := checkMember(c, inv, from); err != nil {
 		return "", "", err
 	}
-	taken := a.now().UTC()
+	taken := a.Now().UTC()
 	if out == "" {
 		out = fmt.Sprintf("%s-%s.backup", inv.Cluster.Name, taken.Format("20060102T150405Z"))
 	}
 	if _, err := os.Lstat(out); err == nil {
-		return "", "", usageError("choose another file name", "%s already exists and was not overwritten", out)
+		return "", "", exit.Usage("choose another file name", "%s already exists and was not overwritten", out)
 	}
 	if secret, err = a.archivePassphrase(c); err != nil {
 		return "", "", err
@@ -109,7 +111,7 @@ func (a *app) backup(c *cli.Context, from, out string) (path, secret string, err
 	if err != nil {
 		return "", "", err
 	}
-	prepared, diags, err := a.backend.prepare(ctx, inv, l.lock, a.passphrase(c), "")
+	prepared, diags, err := a.backend.Prepare(ctx, inv, l.Lock, a.passphrase(c), "")
 	if err != nil {
 		return "", "", err
 	}
@@ -118,14 +120,14 @@ func (a *app) backup(c *cli.Context, from, out string) (path, secret string, err
 	}
 	hosts, leave := a.connect(c, prepared, become, nil)
 	defer leave()
-	if err := a.checkPKI(ctx, prepared.plan, hosts); err != nil { // a backup with an outdated pki directory would be useless
+	if err := a.checkPKI(ctx, prepared.Plan, hosts); err != nil { // a backup with an outdated pki directory would be useless
 		return "", "", err
 	}
-	archived, err := archivedFiles(inv, l.paths)
+	archived, err := archivedFiles(inv, l.Paths)
 	if err != nil {
 		return "", "", err
 	}
-	done := a.status("Taking a snapshot of etcd …")
+	done := a.Status("Taking a snapshot of etcd …")
 	defer done()
 	take := func() (*fleet.Snapshot, error) { return hosts.Snapshot(ctx, from) }
 	if c.Bool("undo") {
@@ -141,11 +143,11 @@ func checkMember(c *cli.Context, inv *inventory.Inventory, from string) error {
 		names = append(names, h.Name)
 	}
 	if len(names) == 0 {
-		return usageError("without etcd, there is no cluster data to back up; copy the inventory's files instead", "%s has no etcd member", inv.Path)
+		return exit.Usage("without etcd, there is no cluster data to back up; copy the inventory's files instead", "%s has no etcd member", inv.Path)
 	}
 	for host := range strings.SplitSeq(from, ",") {
 		if from != "" && !slices.Contains(names, host) {
-			return usageError(fmt.Sprintf("the etcd members are %v", names), "kinstall %s: -from: there is no etcd member named %q", c.Command.Name, host)
+			return exit.Usage(fmt.Sprintf("the etcd members are %v", names), "kinstall %s: -from: there is no etcd member named %q", c.Command.Name, host)
 		}
 	}
 	return nil
@@ -177,7 +179,7 @@ func writeBackup(ctx context.Context, take func() (*fleet.Snapshot, error), out,
 		err = file.Sync()
 	}
 	if err = errors.Join(err, file.Close()); err != nil {
-		return orInterrupted(ctx, err)
+		return pipeline.OrInterrupted(ctx, err)
 	}
 	return os.Link(file.Name(), out)
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/provision/archive"
 	"github.com/kinstall/kinstall/provision/fleet"
 )
@@ -53,7 +54,7 @@ func TestBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	const name = "wuxia-20260314T092653Z.backup"
-	if code := th.run("backup", "lab.hcl", "-archive-passphrase-file", "secret"); code != exitOK || !strings.Contains(th.out.String(), name) {
+	if code := th.run("backup", "lab.hcl", "-archive-passphrase-file", "secret"); code != exit.OK || !strings.Contains(th.out.String(), name) {
 		t.Fatalf("exit code %d: %s%s", code, th.out.String(), th.err.String())
 	}
 	info, err := os.Stat(name)
@@ -65,11 +66,11 @@ func TestBackup(t *testing.T) {
 		t.Errorf("%+v, %v", a, err)
 	}
 
-	if code := th.run("backup", "lab.hcl", "-no-encryption", "-out", name); code != exitFailure || !strings.Contains(th.err.String(), "already exists and was not overwritten") {
+	if code := th.run("backup", "lab.hcl", "-no-encryption", "-out", name); code != exit.Failure || !strings.Contains(th.err.String(), "already exists and was not overwritten") {
 		t.Errorf("exit code %d over a file that is there: %s", code, th.err.String())
 	}
 	th.fleet.snapshotErr = errors.New("emei: connection refused")
-	if code := th.run("backup", "lab.hcl", "-no-encryption", "-out", "other"); code != exitFailure || !strings.Contains(th.err.String(), "connection refused") {
+	if code := th.run("backup", "lab.hcl", "-no-encryption", "-out", "other"); code != exit.Failure || !strings.Contains(th.err.String(), "connection refused") {
 		t.Errorf("exit code %d without etcd: %s", code, th.err.String())
 	}
 	if entries, _ := os.ReadDir("."); len(entries) != 5 {
@@ -87,7 +88,7 @@ func TestBackupUsageErrors(t *testing.T) {
 		{[]string{"-no-encryption", "-from", "huashan"}, `-from: there is no etcd member named "huashan"`},
 		{[]string{"-no-encryption", "-archive-passphrase-file", "x"}, "can't be used together"},
 	} {
-		if code := th.run(append([]string{"backup", "lab.hcl"}, test.args...)...); code != exitFailure || !strings.Contains(th.err.String(), test.says) {
+		if code := th.run(append([]string{"backup", "lab.hcl"}, test.args...)...); code != exit.Failure || !strings.Contains(th.err.String(), test.says) {
 			t.Errorf("%v: exit code %d, %s", test.args, code, th.err.String())
 		}
 	}
@@ -101,7 +102,7 @@ func TestBackupWithoutEncryption(t *testing.T) {
 	for _, flag := range []string{"-no-encryption", "-clear"} {
 		t.Run(flag, func(t *testing.T) {
 			th := backedUpLab(t)
-			if code := th.run("backup", "lab.hcl", flag, "-out", "plain.backup"); code != exitOK {
+			if code := th.run("backup", "lab.hcl", flag, "-out", "plain.backup"); code != exit.OK {
 				t.Fatal(th.err.String())
 			}
 			if _, err := archive.Open("plain.backup", func() (string, error) { return "", errors.New("the backup is encrypted") }); err != nil {

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/kinstall/kinstall/cmd/internal/terminal"
 )
 
 func TestBecomePassword(t *testing.T) {
@@ -48,7 +50,7 @@ func TestBecomePassword(t *testing.T) {
 			if err := set.Parse(tt.args); err != nil {
 				t.Fatal(err)
 			}
-			a := &app{console: console{environ: os.Environ(), password: tt.typed}}
+			a := &app{Console: terminal.Console{Environ: os.Environ(), Password: tt.typed}}
 			c := cli.NewContext(&cli.App{}, set, nil)
 			c.Command = &cli.Command{Name: "plan"}
 			got, err := a.becomePassword(c)

@@ -13,6 +13,8 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -70,7 +72,7 @@ func (a *app) bundle(c *cli.Context) error {
 	out := c.String("out")
 	if out == "" {
 		if out = inv.Artifacts.Source; !filepath.IsAbs(out) || c.IsSet("bundle") {
-			return usageError("set artifacts { source = \"site\" } in the inventory, or use -out site.tar", "kinstall bundle: the artifact source in %s is not a directory", inv.Path)
+			return exit.Usage("set artifacts { source = \"site\" } in the inventory, or use -out site.tar", "kinstall bundle: the artifact source in %s is not a directory", inv.Path)
 		}
 	}
 	if out, err = filepath.Abs(out); err != nil {
@@ -81,11 +83,11 @@ func (a *app) bundle(c *cli.Context) error {
 	}
 	b, archive := &bundleDir{dir: out, files: map[string]bool{}, printNotice: a.printNotice}, strings.HasSuffix(out, ".tar")
 	if !archive && c.IsSet("since") {
-		return usageError("use -out NAME.tar", "kinstall bundle: -since is for archives, and %s is a directory", out)
+		return exit.Usage("use -out NAME.tar", "kinstall bundle: -since is for archives, and %s is a directory", out)
 	}
 	for _, since := range c.StringSlice("since") {
 		if since, _ = filepath.Abs(since); since == out {
-			return usageError("choose another file name for -out", "kinstall bundle: -out would overwrite %s, which is also given with -since", out)
+			return exit.Usage("choose another file name for -out", "kinstall bundle: -out would overwrite %s, which is also given with -since", out)
 		}
 	}
 	earlier, err := unpack(c.Context, c.StringSlice("since"))
@@ -107,7 +109,7 @@ func (a *app) bundle(c *cli.Context) error {
 		}
 	}
 	if err != nil {
-		return orInterrupted(c.Context, err)
+		return pipeline.OrInterrupted(c.Context, err)
 	}
 	added := 0
 	for _, isNew := range b.files {
@@ -155,7 +157,7 @@ func (a *app) fillBundle(c *cli.Context, b *bundleDir, inv *inventory.Inventory,
 // the bundle, one at a time.
 func bundleReleases(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock, b *bundleDir) (err error) {
 	var digests map[string]string
-	if b.store, digests, err = releasesOf(ctx, inv, lock); err != nil {
+	if b.store, digests, err = pipeline.Releases(ctx, inv, lock); err != nil {
 		return err
 	}
 	digests = plan.ProposeLock(inv, *lock, digests).Artifacts
@@ -164,7 +166,7 @@ func bundleReleases(ctx context.Context, inv *inventory.Inventory, lock *invento
 			continue
 		}
 		b.printNotice(fmt.Sprintf("%s %s", r.Name, r.Version))
-		if err := b.copy(ctx, wanted(r), digests[r.Location]); err != nil {
+		if err := b.copy(ctx, pipeline.Wanted(r), digests[r.Location]); err != nil {
 			return err
 		}
 	}
@@ -175,7 +177,7 @@ func bundleReleases(ctx context.Context, inv *inventory.Inventory, lock *invento
 // repository contains every package that any host in the inventory needs.
 func (a *app) bundlePackages(c *cli.Context, b *bundleDir, inv *inventory.Inventory, lock *inventory.Lock) error {
 	inv.Artifacts.Source = b.dir
-	prepared, diags, err := a.backend.prepare(c.Context, inv, lock, a.passphrase(c), "")
+	prepared, diags, err := a.backend.Prepare(c.Context, inv, lock, a.passphrase(c), "")
 	if err == nil {
 		err = a.diagnose(c, nil, diags)
 	}
@@ -183,7 +185,7 @@ func (a *app) bundlePackages(c *cli.Context, b *bundleDir, inv *inventory.Invent
 		return err
 	}
 	var names []string
-	for _, s := range prepared.plan.Steps {
+	for _, s := range prepared.Plan.Steps {
 		if p, ok := s.Resource.(resource.Package); ok {
 			names = append(names, p.Name)
 		}
@@ -212,7 +214,7 @@ func unpack(ctx context.Context, bundles []string) (string, error) {
 	}
 	dir, err := bundle.Unpack(ctx, cache, bundles)
 	if err != nil {
-		return "", usageError("pass the complete output of `kinstall bundle -out`: archives, or one directory", "the bundle can't be used: %v", err)
+		return "", exit.Usage("pass the complete output of `kinstall bundle -out`: archives, or one directory", "the bundle can't be used: %v", err)
 	}
 	return dir, nil
 }

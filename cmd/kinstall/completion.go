@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/saved"
 )
@@ -33,7 +34,7 @@ already include the scripts.`,
   source <(kinstall completion zsh)
   kinstall completion fish | source
   kinstall explain lab.plan emei/<Tab>`,
-		BashComplete: func(*cli.Context) { fmt.Fprintln(a.out, "bash\nzsh\nfish") },
+		BashComplete: func(*cli.Context) { fmt.Fprintln(a.Out, "bash\nzsh\nfish") },
 		Action: func(c *cli.Context) error {
 			shell := "bash"
 			if c.NArg() > 0 {
@@ -41,7 +42,7 @@ already include the scripts.`,
 			}
 			script, err := completionScripts.ReadFile("completion." + shell)
 			if err != nil || c.NArg() > 1 {
-				return usageError("name one of bash, zsh and fish", "kinstall completion: no script for %s", strings.Join(c.Args().Slice(), " "))
+				return exit.Usage("name one of bash, zsh and fish", "kinstall completion: no script for %s", strings.Join(c.Args().Slice(), " "))
 			}
 			return a.print(string(script))
 		},
@@ -65,6 +66,6 @@ func (a *app) completeSteps(c *cli.Context) {
 		return
 	}
 	for _, name := range spokenSteps(&p.Document) {
-		fmt.Fprintln(a.out, render.Clean(name))
+		fmt.Fprintln(a.Out, render.Clean(name))
 	}
 }

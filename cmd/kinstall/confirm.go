@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/cmd/kinstall/internal/checkout"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
@@ -52,13 +53,13 @@ func (a *app) authorize(c *cli.Context, d *plan.Delta, confirmed bool, question,
 // revertError returns the reason why a delta needs -allow-revert, or nil.
 func revertError(d *plan.Delta) error {
 	if d.History().Outdated() {
-		return &exitError{code: exitFailure, err: errors.New("the inventory is outdated: the plan undoes a later apply; nothing was changed"),
-			hint: "update the inventory, for example with `git pull`. To undo that apply on purpose, add -allow-revert"}
+		return &exit.Error{Code: exit.Failure, Err: errors.New("the inventory is outdated: the plan undoes a later apply; nothing was changed"),
+			Advice: "update the inventory, for example with `git pull`. To undo that apply on purpose, add -allow-revert"}
 	}
 	for _, c := range d.ContestedAddons() {
 		if c.Changes {
-			return &exitError{code: exitFailure, err: fmt.Errorf("%s, and the plan undoes that; nothing was changed", c.Summary),
-				hint: "to leave it alone, set install_once = true, or replace its block with a `removed` block. To take it back, add -allow-revert"}
+			return &exit.Error{Code: exit.Failure, Err: fmt.Errorf("%s, and the plan undoes that; nothing was changed", c.Summary),
+				Advice: "to leave it alone, set install_once = true, or replace its block with a `removed` block. To take it back, add -allow-revert"}
 		}
 	}
 	return nil
@@ -67,8 +68,8 @@ func revertError(d *plan.Delta) error {
 // confirm prompts the user to confirm the planned changes. It first prints the destructive changes
 // again, because they are at the top of the plan and may have scrolled off the screen.
 func (a *app) confirm(c *cli.Context, d *plan.Delta, question, wanted string) error {
-	width, _ := a.dimensions()
-	if err := render.Reminder(a.out, render.NewDocument(d), render.Options{Color: a.color(a.outTerminal, c.Bool("no-color")), Width: width}); err != nil {
+	width, _ := a.Dimensions()
+	if err := render.Reminder(a.Out, render.NewDocument(d), render.Options{Color: a.Color(a.OutTerminal, c.Bool("no-color")), Width: width}); err != nil {
 		return err
 	}
 	return a.ask(c.Context, question, wanted)

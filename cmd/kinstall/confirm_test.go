@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -21,7 +22,7 @@ func TestDestructiveChangesAreRepeatedAboveThePrompt(t *testing.T) {
 		th.changes, th.stage = false, resource.StageForget
 		answer("no\n")(th)
 		code := th.run(args...)
-		if want := regexp.MustCompile(`\n# destructive changes\n(  [! ] .*\n)+\n` + prompt); code != exitFailure || !want.MatchString(th.out.String()) {
+		if want := regexp.MustCompile(`\n# destructive changes\n(  [! ] .*\n)+\n` + prompt); code != exit.Failure || !want.MatchString(th.out.String()) {
 			t.Errorf("%v: exit code %d:\n%s%s", args, code, th.out.String(), th.err.String())
 		}
 	}

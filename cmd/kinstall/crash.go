@@ -68,7 +68,7 @@ func (a *app) writeTrace(p *panics.Error) (path string, err error) {
 		return "", err
 	}
 	_, err = fmt.Fprintf(file, "kinstall %s, %s, %s/%s\n%s\n\npanic: %v\n\n%s", version, runtime.Version(), runtime.GOOS, runtime.GOARCH,
-		a.now().UTC().Format(time.RFC3339), p.Value, p.Stack)
+		a.Now().UTC().Format(time.RFC3339), p.Value, p.Stack)
 	if closed := file.Close(); err == nil {
 		err = closed
 	}
@@ -78,9 +78,9 @@ func (a *app) writeTrace(p *panics.Error) (path string, err error) {
 // crashDirs returns the directories for trace files, in order of preference.
 func (a *app) crashDirs() []string {
 	var dirs []string
-	if cache := a.getenv("XDG_CACHE_HOME"); filepath.IsAbs(cache) {
+	if cache := a.Getenv("XDG_CACHE_HOME"); filepath.IsAbs(cache) {
 		dirs = append(dirs, filepath.Join(cache, "kinstall"))
-	} else if home := a.getenv("HOME"); filepath.IsAbs(home) {
+	} else if home := a.Getenv("HOME"); filepath.IsAbs(home) {
 		dirs = append(dirs, filepath.Join(home, ".cache", "kinstall"))
 	}
 	return append(dirs, os.TempDir())

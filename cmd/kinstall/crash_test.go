@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/panics"
@@ -22,8 +23,8 @@ import (
 // that only the user can read. It returns the content of the trace file.
 func wantTrace(t *testing.T, th *testHarness, code int) string {
 	t.Helper()
-	if code != exitPanic {
-		t.Errorf("exit code %d, want %d", code, exitPanic)
+	if code != exit.Panic {
+		t.Errorf("exit code %d, want %d", code, exit.Panic)
 	}
 	said := strings.TrimSuffix(th.err.String(), "\n")
 	lines := strings.Split(said, "\n")
@@ -76,7 +77,7 @@ func TestPanicIsOneLine(t *testing.T) {
 func TestPanicWithoutCache(t *testing.T) {
 	th := newTestHarness(t)
 	write(t, "file", "")
-	th.console.environ = append(th.console.environ, "XDG_CACHE_HOME="+filepath.Join(filepath.Dir(mustAbs(t, "file")), "file", "below"))
+	th.console.Environ = append(th.console.Environ, "XDG_CACHE_HOME="+filepath.Join(filepath.Dir(mustAbs(t, "file")), "file", "below"))
 	t.Setenv("TMPDIR", t.TempDir())
 	th.load = func(string, inventory.Options) (*inventory.Inventory, *inventory.Lock, hcl.Diagnostics) { panic("oh") }
 	wantTrace(t, th, th.run("validate", "lab.hcl"))
@@ -143,7 +144,7 @@ func TestSignalWhileLoading(t *testing.T) {
 				<-hang
 				return nil, nil, nil
 			}
-			if code := th.run(command...); code != exitInterrupted {
+			if code := th.run(command...); code != exit.Interrupted {
 				t.Errorf("%v: exit code %d", command, code)
 			}
 			if got := th.err.String(); got != "Interrupted; nothing was changed.\n" {
@@ -165,7 +166,7 @@ func TestSecondSignalWhileObserving(t *testing.T) {
 		<-hang
 		return nil
 	}
-	if code := th.run("plan", "lab.hcl"); code != exitInterrupted {
+	if code := th.run("plan", "lab.hcl"); code != exit.Interrupted {
 		t.Errorf("exit code %d", code)
 	}
 	if got := th.err.String(); strings.Contains(got, "incomplete") || !strings.Contains(got, "Aborted") {

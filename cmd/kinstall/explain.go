@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -56,7 +57,7 @@ func (a *app) explain(c *cli.Context) error {
 	case 4:
 		file, step = args[0], fmt.Sprintf("%s/%s:%s", args[1], args[2], args[3])
 	default:
-		return usageError("for example: kinstall explain lab.plan emei/unit:etcd.service", "kinstall explain: expected a plan and a step")
+		return exit.Usage("for example: kinstall explain lab.plan emei/unit:etcd.service", "kinstall explain: expected a plan and a step")
 	}
 	doc, scriptsFor, err := a.explainable(c, file)
 	if err != nil {
@@ -76,8 +77,8 @@ func (a *app) explain(c *cli.Context) error {
 		}
 		return a.print(b.String())
 	}
-	width, _ := a.dimensions()
-	options := render.Options{Color: a.color(a.outTerminal, c.Bool("no-color")), Width: width, Verbose: c.Bool("verbose")}
+	width, _ := a.Dimensions()
+	options := render.Options{Color: a.Color(a.OutTerminal, c.Bool("no-color")), Width: width, Verbose: c.Bool("verbose")}
 	if err := render.ExplanationText(&b, *doc, e, options); err != nil {
 		return err
 	}
@@ -110,9 +111,9 @@ func (a *app) explainable(c *cli.Context, file string) (*render.Document, func(p
 		return nil, nil, err
 	}
 	s.close()
-	doc := render.NewDocument(s.delta)
+	doc := render.NewDocument(s.Delta)
 	return &doc, func(id plan.StepID) *render.ScriptTable {
-		return scriptsOf(s.delta, id)
+		return scriptsOf(s.Delta, id)
 	}, nil
 }
 
@@ -149,7 +150,7 @@ const shownSteps = 5
 func unknownStep(doc *render.Document, file, step string) error {
 	names := spokenSteps(doc)
 	if len(names) == 0 {
-		return usageError("", "%s has no step %q: the plan has no changes", file, step)
+		return exit.Usage("", "%s has no step %q: the plan has no changes", file, step)
 	}
 	host, of, _ := strings.Cut(step, "/")
 	_, name, _ := strings.Cut(of, ":")
@@ -172,7 +173,7 @@ func unknownStep(doc *render.Document, file, step string) error {
 		hint = "did you mean " + strings.Join(like[:min(len(like), shownSteps)], "\nor ") + "?"
 	}
 	hint += "\nA plan has no steps for unchanged resources."
-	return usageError(hint, "%s has no step %q", file, step)
+	return exit.Usage(hint, "%s has no step %q", file, step)
 }
 
 // spokenSteps returns the names of all steps as a user types them, with "cluster" and "operator"

@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan/render"
 )
 
@@ -64,7 +65,7 @@ func stepTimeoutFlag() cli.Flag {
 func parallelismFlag() cli.Flag {
 	return &cli.IntFlag{Name: "parallelism", Category: shared, Usage: "`N` maximum number of hosts to work on in parallel (default 32)", Action: func(c *cli.Context, n int) error {
 		if n < 1 || n > maxParallelism {
-			return usageError("", "kinstall %s: -parallelism %d is not between 1 and %d", c.Command.Name, n, maxParallelism)
+			return exit.Usage("", "kinstall %s: -parallelism %d is not between 1 and %d", c.Command.Name, n, maxParallelism)
 		}
 		return nil
 	}}
@@ -78,7 +79,7 @@ func observeTimeoutFlag() cli.Flag {
 func notNegative(name string) func(*cli.Context, time.Duration) error {
 	return func(c *cli.Context, d time.Duration) error {
 		if d < 0 {
-			return usageError("", "kinstall %s: -%s %s is negative", c.Command.Name, name, d)
+			return exit.Usage("", "kinstall %s: -%s %s is negative", c.Command.Name, name, d)
 		}
 		return nil
 	}

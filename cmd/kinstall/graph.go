@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/render"
 )
@@ -38,7 +39,7 @@ func (a *app) graph(c *cli.Context) error {
 	formats := render.GraphFormats()
 	format := cmp.Or(c.String("format"), formats[0])
 	if !slices.Contains(formats, format) {
-		return usageError("use one of "+strings.Join(formats, ", "), "kinstall graph: -format %q is not known", format)
+		return exit.Usage("use one of "+strings.Join(formats, ", "), "kinstall graph: -format %q is not known", format)
 	}
 	p, err := planOf(c)
 	if err != nil {
@@ -48,7 +49,7 @@ func (a *app) graph(c *cli.Context) error {
 	for _, place := range places {
 		named := func(h render.Host) bool { return h.Name == place }
 		if place != plan.Operator && place != plan.Cluster && !slices.ContainsFunc(p.Document.Hosts, named) {
-			return usageError("", "kinstall graph: -limit: the plan has no host %s", place)
+			return exit.Usage("", "kinstall graph: -limit: the plan has no host %s", place)
 		}
 	}
 	b := &bytes.Buffer{}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 )
@@ -21,9 +22,9 @@ func TestPlanShowsHealth(t *testing.T) {
 	}{
 		{"broken webhook", func(o *plan.Observed) {
 			o.Cluster.Put(fact.Key{Kind: fact.KindHealth}, fact.Health{Webhooks: []fact.BrokenWebhook{{Resource: "pods", Name: "guard.example"}}})
-		}, "guard.example", exitOK, exitChanges},
-		{"etcd rejects the certificate", func(o *plan.Observed) { o.Cluster.Put(fact.EtcdErrorKey, "bad certificate") }, "unknown: could not check etcd", exitFailure, exitFailure},
-		{"the API times out", func(o *plan.Observed) { o.ClusterErr = errors.New("timeout") }, "unknown: cannot query the API", exitFailure, exitFailure},
+		}, "guard.example", exit.OK, exit.Changes},
+		{"etcd rejects the certificate", func(o *plan.Observed) { o.Cluster.Put(fact.EtcdErrorKey, "bad certificate") }, "unknown: could not check etcd", exit.Failure, exit.Failure},
+		{"the API times out", func(o *plan.Observed) { o.ClusterErr = errors.New("timeout") }, "unknown: cannot query the API", exit.Failure, exit.Failure},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			th := newTestHarness(t)
@@ -35,7 +36,7 @@ func TestPlanShowsHealth(t *testing.T) {
 				return nil
 			}
 			for command, want := range map[string]int{
-				"plan": tt.code, "plan -detailed-exitcode": tt.detailed, "plan -format markdown": tt.code, "apply -yes": exitOK, "status": exitFailure,
+				"plan": tt.code, "plan -detailed-exitcode": tt.detailed, "plan -format markdown": tt.code, "apply -yes": exit.OK, "status": exit.Failure,
 			} {
 				code := th.run(append(strings.Fields(command), "lab.hcl")...)
 				out := th.out.String()

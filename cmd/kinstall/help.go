@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan/render"
 )
 
@@ -31,7 +32,7 @@ func overviewText(root *cli.App) string {
 		fmt.Fprintf(&b, "  %-11s %s\n", c.Name, c.Usage)
 	}
 	b.WriteString("\nExamples:" + overviewExamples)
-	b.WriteString("\n`kinstall COMMAND -h` shows a command's flags and examples. Flags can come\nbefore or after FILE, and can start with one dash or two.\n\nExit codes:\n" + exitCodes + "\n")
+	b.WriteString("\n`kinstall COMMAND -h` shows a command's flags and examples. Flags can come\nbefore or after FILE, and can start with one dash or two.\n\nExit codes:\n" + exit.Help + "\n")
 	return b.String()
 }
 

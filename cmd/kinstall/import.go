@@ -19,9 +19,12 @@ import (
 	"github.com/mitchellh/go-wordwrap"
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/cmd/internal/kubeadm/convert"
 	"github.com/kinstall/kinstall/cmd/internal/kubeadm/discover"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
 	"github.com/kinstall/kinstall/internal/english"
+	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/provision/fleet"
@@ -89,7 +92,7 @@ func (a *app) importCluster(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	result.Verify(file, inventory.Options{ReadFile: inventory.ReadFile, Env: a.environ, Now: a.now()}, empty)
+	result.Verify(file, inventory.Options{ReadFile: inventory.ReadFile, Env: a.Environ, Now: a.Now()}, empty)
 	if err := a.reportFindings(result.Findings, list(c.StringSlice("ignore"))); err != nil {
 		return err
 	}
@@ -100,12 +103,12 @@ func (a *app) importCluster(c *cli.Context) error {
 		a.printNotice("Note: " + render.Clean(note))
 	}
 	return a.print(fmt.Sprintf("Wrote %s, %s and the cluster's keys in %s. No host was changed.\nKeep the keys and secrets/ out of version control. Review the inventory, then:\n  kinstall plan %[1]s\n  kinstall apply %[1]s\n",
-		out, inventory.LockPath(out), nameFrom(filepath.Dir(file), result.PKIDir)))
+		out, inventory.LockPath(out), pipeline.NameFrom(filepath.Dir(file), result.PKIDir)))
 }
 
 func (a *app) importSettings(c *cli.Context) (*convert.Settings, error) {
 	if c.NArg() != 1 {
-		return nil, usageError("for example: kinstall import root@10.0.0.11", "kinstall import: expected one control-plane node, got %d arguments", c.NArg())
+		return nil, exit.Usage("for example: kinstall import root@10.0.0.11", "kinstall import: expected one control-plane node, got %d arguments", c.NArg())
 	}
 	login, err := parseLogin(c.Args().First())
 	if err != nil {
@@ -149,7 +152,7 @@ func parseLogin(text string) (convert.Login, error) {
 		login.Address, login.Port = host, int(port)
 	}
 	if login.Address = strings.Trim(login.Address, "[]"); login.Address == "" || port == 0 {
-		return login, usageError("for example: root@10.0.0.11 or debian@cp1.example.com:2222", "kinstall import: %q is not [USER@]HOST[:PORT]", text)
+		return login, exit.Usage("for example: root@10.0.0.11 or debian@cp1.example.com:2222", "kinstall import: %q is not [USER@]HOST[:PORT]", text)
 	}
 	return login, nil
 }
@@ -161,7 +164,7 @@ func (a *app) readKubeadm(c *cli.Context, file string, settings *convert.Setting
 		return nil, err
 	}
 	defer a.enter(remote)()
-	config := sshConfig(a.printNotice)
+	config := pipeline.SSHConfig(a.printNotice)
 	dialer := ssh.NewDialer(ssh.Options{TrustOnFirstUse: c.Bool("trust-on-first-use"), OnTrust: a.printNotice, OnPanic: a.fault, BecomePassword: become})
 	var mu sync.Mutex
 	var clients []*ssh.Client
@@ -180,20 +183,20 @@ func (a *app) readKubeadm(c *cli.Context, file string, settings *convert.Setting
 		client, err := dialer.Dial(ctx, fleet.Target(config, host))
 		if err != nil {
 			hint := ssh.Hint(err) + "\nto set the SSH address or port of one node, add host \"NODE\" { ssh { … } } to a -settings file"
-			return nil, orInterrupted(ctx, &exitError{code: exitUnreachable, err: err, hint: strings.TrimSpace(hint)})
+			return nil, pipeline.OrInterrupted(ctx, &exit.Error{Code: exit.Unreachable, Err: err, Advice: strings.TrimSpace(hint)})
 		}
 		mu.Lock()
 		defer mu.Unlock()
 		clients = append(clients, client)
 		return client, nil
 	}
-	defer a.status("Reading the cluster …")()
+	defer a.Status("Reading the cluster …")()
 	return discover.Reader{Connect: connect, Settings: settings, Parallelism: cmp.Or(c.Int("parallelism"), fleet.DefaultParallelism)}.Read(c.Context)
 }
 
 // importedHost loads an inventory that has one host, as if its text were in file.
 func (a *app) importedHost(file string, text []byte) (inventory.Host, error) {
-	inv, _, diags := inventory.Load(file, inventory.Options{Env: a.environ, ReadFile: func(path string) ([]byte, error) {
+	inv, _, diags := inventory.Load(file, inventory.Options{Env: a.Environ, ReadFile: func(path string) ([]byte, error) {
 		if path == file {
 			return text, nil
 		}
@@ -208,7 +211,7 @@ func (a *app) importedHost(file string, text []byte) (inventory.Host, error) {
 			problems = append(problems, d.Summary+": "+d.Detail)
 		}
 	}
-	return inventory.Host{}, usageError("check the command line, and the ssh blocks of the -settings file", "the SSH settings are invalid:\n%s", strings.Join(problems, "\n"))
+	return inventory.Host{}, exit.Usage("check the command line, and the ssh blocks of the -settings file", "the SSH settings are invalid:\n%s", strings.Join(problems, "\n"))
 }
 
 // reportFindings lists the findings that the user has not accepted, and fails if there are any.
@@ -233,22 +236,22 @@ func (a *app) reportFindings(findings []convert.Finding, ignored []string) error
 		if f.ID != "" {
 			lines = append(lines, "To accept: -ignore "+f.ID)
 		}
-		width, _ := a.dimensions()
+		width, _ := a.Dimensions()
 		for i, line := range lines {
-			if lines[i] = render.Clean(line); a.errTerminal {
+			if lines[i] = render.Clean(line); a.ErrTerminal {
 				lines[i] = wordwrap.WrapString(lines[i], uint(max(width, 40)-2))
 			}
 		}
-		fmt.Fprintf(a.err, "- %s\n\n", strings.ReplaceAll(strings.Join(lines, "\n"), "\n", "\n  "))
+		fmt.Fprintf(a.Err, "- %s\n\n", strings.ReplaceAll(strings.Join(lines, "\n"), "\n", "\n  "))
 	}
-	return usageError("resolve or accept each finding above, then run the command again; see docs/reference/import.md",
+	return exit.Usage("resolve or accept each finding above, then run the command again; see docs/reference/import.md",
 		"the import has %s; nothing was written, and no host was changed", english.Count(len(open), "finding"))
 }
 
 func checkAbsent(paths ...string) error {
 	for _, path := range paths {
 		if _, err := os.Lstat(path); err == nil {
-			return usageError("use -out with a file in a new directory", "%s already exists and was not overwritten; nothing was written", path)
+			return exit.Usage("use -out with a file in a new directory", "%s already exists and was not overwritten; nothing was written", path)
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -308,4 +311,80 @@ func writeImport(file string, result *convert.Result) (err error) {
 		}
 	}
 	return nil
+}
+
+// takeoverFlags returns the flags of `kinstall import` that roll back or finalize a takeover.
+func takeoverFlags() []cli.Flag {
+	return joined([]cli.Flag{
+		&cli.BoolFlag{Name: string(plan.TakeoverRollback), Usage: "return the cluster of the inventory FILE to kubeadm"},
+		&cli.BoolFlag{Name: string(plan.TakeoverFinalize), Usage: "delete kubeadm's files and objects from the cluster of the inventory FILE; a rollback is then impossible"},
+		&cli.BoolFlag{Name: "dry-run", Usage: "with -rollback or -finalize: only show the plan"},
+		&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "with -rollback or -finalize: do not ask for confirmation"},
+		lockTimeoutFlag(), observeTimeoutFlag(), noPagerFlag(),
+	}, secretFlags(), inventoryFlags())
+}
+
+// takeoverEnd returns the end of a takeover that the flags of `kinstall import` select, or "".
+func takeoverEnd(c *cli.Context) (plan.TakeoverEnd, error) {
+	rollback, finalize := c.Bool(string(plan.TakeoverRollback)), c.Bool(string(plan.TakeoverFinalize))
+	switch {
+	case rollback && finalize:
+		return "", exit.Usage("", "kinstall import: -rollback and -finalize can't be used together")
+	case rollback:
+		return plan.TakeoverRollback, nil
+	case finalize:
+		return plan.TakeoverFinalize, nil
+	case c.Bool("dry-run"):
+		return "", exit.Usage("an import changes no host, so you can run it without the flag", "kinstall import: -dry-run requires -rollback or -finalize")
+	}
+	return "", nil
+}
+
+// endTakeover rolls back or finalizes the takeover of a kubeadm cluster.
+func (a *app) endTakeover(c *cli.Context, end plan.TakeoverEnd) error {
+	r, err := requestOf(c)
+	if err != nil {
+		return err
+	}
+	r.adapt = func(_ *pipeline.Prepared, p *plan.Plan) (*plan.Plan, error) { return p.EndTakeover(end), nil }
+	command := "kinstall import -" + string(end)
+	description := command
+	if c.Bool("dry-run") {
+		description = "" // a.survey locks the hosts only if it gets a description
+	} else if _, missing := os.Stat(r.File); missing == nil && !c.Bool("yes") && !a.InTerminal {
+		return exit.Usage("add -yes to continue without a prompt, or -dry-run to see the plan", "%s: there is no terminal for the confirmation prompt", command)
+	}
+	s, err := a.survey(c, r, description)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	d := s.Delta
+	if len(d.Items)+len(d.Problems)+len(d.Unreachable) == 0 {
+		return a.print("Nothing to roll back: kinstall has changed nothing on these hosts.\n")
+	}
+	if err := a.showBeforeApply(c, nil, s); err != nil {
+		return err
+	}
+	if n := len(d.Unreachable); n > 0 {
+		return &exit.Error{Code: exit.Unreachable, Err: fmt.Errorf("%s unreachable, nothing was changed", english.Agree(n, "host is", "hosts are")), Advice: command + " needs all hosts"}
+	}
+	if err := blockingError(command, d); err != nil || c.Bool("dry-run") {
+		return err
+	}
+	question, done := "\nReturn the cluster to kubeadm? Only 'yes' is accepted: ", "kubeadm manages the cluster again. To repeat the takeover: kinstall apply "+r.File+"\n"
+	if end == plan.TakeoverFinalize {
+		question, done = "\nThis can't be undone. Finalize the takeover? Only 'yes' is accepted: ", "The takeover is final. You can remove imported_from from "+r.File+", and uninstall the kubeadm package.\n"
+	}
+	if !c.Bool("yes") {
+		if err := a.confirm(c, d, question, "yes"); err != nil {
+			return err
+		}
+	}
+	a.resumeCommand = command + " " + r.File
+	report, err := a.executePlan(c, s)
+	if err := a.reportResult(c, r.File, nil, d, report, err); err != nil {
+		return err
+	}
+	return a.print(done)
 }

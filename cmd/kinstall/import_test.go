@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/cmd/internal/kubeadm/convert"
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
@@ -21,7 +22,7 @@ func TestImportArguments(t *testing.T) {
 		"lab.hcl already exists":          {"-out", "lab.hcl", "127.0.0.1"},
 		"bad.hcl":                         {"-settings", "bad.hcl", "127.0.0.1"},
 	} {
-		if code := th.run(append([]string{"import"}, args...)...); code != exitFailure || !strings.Contains(th.err.String(), want) {
+		if code := th.run(append([]string{"import"}, args...)...); code != exit.Failure || !strings.Contains(th.err.String(), want) {
 			t.Errorf("%v: exit code %d: %s", args, code, th.err.String())
 		}
 	}
@@ -34,7 +35,7 @@ func TestImportConnects(t *testing.T) {
 	target := server.Target("cp1")
 	write(t, "site.hcl", fmt.Sprintf("variable \"file\" { default = %q }\nssh { known_hosts = var.file }\n", target.KnownHosts))
 	code := th.run("import", "-settings", "site.hcl", "-ssh-key", target.KeyFiles[0], target.User+"@"+server.Addr())
-	if code == exitOK || server.Counts().Execs == 0 {
+	if code == exit.OK || server.Counts().Execs == 0 {
 		t.Errorf("exit code %d after %d commands: %s", code, server.Counts().Execs, th.err.String())
 	}
 }
@@ -63,7 +64,7 @@ func TestImportWritesAllOrNothing(t *testing.T) {
 
 func TestImportIgnoresOnlyFindingsWithAnID(t *testing.T) {
 	th := newTestHarness(t)
-	a := &app{console: th.console}
+	a := &app{Console: th.console}
 	findings := []convert.Finding{{ID: "a", Text: "first"}, {Text: "second\x1b[2J"}}
 	if err := a.reportFindings(findings[:1], []string{"a"}); err != nil {
 		t.Error(err)

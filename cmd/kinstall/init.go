@@ -6,6 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/provision/localfile"
 )
@@ -30,12 +31,12 @@ defaults to inventory.hcl. An existing file is never overwritten.`,
 func (a *app) init(c *cli.Context) error {
 	path := starterFile
 	if args := c.Args().Slice(); len(args) > 1 {
-		return usageError("", "kinstall init: one file at a time")
+		return exit.Usage("", "kinstall init: one file at a time")
 	} else if len(args) == 1 {
 		path = args[0]
 	}
 	if _, err := os.Lstat(path); err == nil {
-		return usageError("choose another file name, or remove the file first", "%s already exists and was not overwritten", path)
+		return exit.Usage("choose another file name, or remove the file first", "%s already exists and was not overwritten", path)
 	}
 	if err := localfile.Replace(path, inventory.Starter(), 0o644); err != nil {
 		return err

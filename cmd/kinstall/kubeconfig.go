@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"strconv"
 	"strings"
@@ -9,6 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/provision/localfile"
@@ -60,7 +63,7 @@ func (a *app) kubeconfig(c *cli.Context) error {
 		return err
 	}
 	if !inv.Kubernetes() {
-		return usageError("`kinstall apply` installs only the components for the hosts' roles", "%s does not describe a Kubernetes cluster: no host has the role %q", inv.Path, "control-plane")
+		return exit.Usage("`kinstall apply` installs only the components for the hosts' roles", "%s does not describe a Kubernetes cluster: no host has the role %q", inv.Path, "control-plane")
 	}
 	who, err := loginOf(c, inv)
 	if err != nil {
@@ -69,15 +72,15 @@ func (a *app) kubeconfig(c *cli.Context) error {
 	path := c.String("out")
 	if path != "" && !c.Bool("force") {
 		if _, err := os.Lstat(path); err == nil {
-			return usageError("add -force to replace it", "%s already exists and was not overwritten", path)
+			return exit.Usage("add -force to replace it", "%s already exists and was not overwritten", path)
 		}
 	}
 	become, err := a.becomePassword(c)
 	if err != nil {
 		return err
 	}
-	config, err := a.backend.kubeconfig(c.Context, inv, a.passphrase(c), who, func(p *plan.Plan) error {
-		hosts, leave := a.connect(c, &prepared{connect: a.backend.connect(inv)}, become, nil)
+	config, err := a.backend.Kubeconfig(c.Context, inv, a.passphrase(c), who, func(p *plan.Plan) error {
+		hosts, leave := a.connect(c, &pipeline.Prepared{Connect: a.backend.Connect(inv)}, become, nil)
 		defer leave()
 		return a.checkPKI(c.Context, p, hosts)
 	})
@@ -85,7 +88,7 @@ func (a *app) kubeconfig(c *cli.Context) error {
 		return err
 	}
 	if path == "" {
-		_, err := a.out.Write(config)
+		_, err := a.Out.Write(config)
 		return err
 	}
 	return localfile.Replace(path, config, 0o600)
@@ -97,25 +100,63 @@ const userValidity = 8 * time.Hour
 
 // loginOf reads the kubeconfig's identity from the flags. It rejects names that start with
 // "system:", because they could give a regular user administrator rights.
-func loginOf(c *cli.Context, inv *inventory.Inventory) (login, error) {
-	who := login{user: c.String("user"), groups: list(c.StringSlice("group")), validity: c.Duration("valid"), namespace: c.String("namespace")}
-	for _, name := range append([]string{who.user}, who.groups...) {
+func loginOf(c *cli.Context, inv *inventory.Inventory) (pipeline.Login, error) {
+	who := pipeline.Login{User: c.String("user"), Groups: list(c.StringSlice("group")), Validity: c.Duration("valid"), Namespace: c.String("namespace")}
+	for _, name := range append([]string{who.User}, who.Groups...) {
 		if strings.HasPrefix(name, "system:") {
-			return who, usageError("omit -user to create an administrator's kubeconfig", "kinstall kubeconfig: %q is reserved: Kubernetes uses all names that start with system:", name)
+			return who, exit.Usage("omit -user to create an administrator's kubeconfig", "kinstall kubeconfig: %q is reserved: Kubernetes uses all names that start with system:", name)
 		}
 		if strings.ContainsFunc(name, func(r rune) bool { return !strconv.IsPrint(r) }) {
-			return who, usageError("", "kinstall kubeconfig: %q is not a valid name: it contains unprintable characters", name)
+			return who, exit.Usage("", "kinstall kubeconfig: %q is not a valid name: it contains unprintable characters", name)
 		}
 	}
 	switch longest := inv.Cluster.CertValidity; {
-	case who.user == "" && (c.IsSet("user") || len(who.groups) > 0):
-		return who, usageError("name the user, as in -user anna -group developers", "kinstall kubeconfig: -user is missing or empty")
-	case c.IsSet("valid") && (who.validity <= 0 || who.validity > longest):
-		return who, usageError("", "kinstall kubeconfig: -valid %s is not between 0 and the inventory's cert_validity, %s", who.validity, longest)
-	case who.namespace != "" && len(validation.IsDNS1123Label(who.namespace)) > 0:
-		return who, usageError("use only lowercase letters, digits and dashes", "kinstall kubeconfig: -namespace %q is not a valid namespace name", who.namespace)
-	case who.user != "" && who.validity == 0:
-		who.validity = min(userValidity, longest)
+	case who.User == "" && (c.IsSet("user") || len(who.Groups) > 0):
+		return who, exit.Usage("name the user, as in -user anna -group developers", "kinstall kubeconfig: -user is missing or empty")
+	case c.IsSet("valid") && (who.Validity <= 0 || who.Validity > longest):
+		return who, exit.Usage("", "kinstall kubeconfig: -valid %s is not between 0 and the inventory's cert_validity, %s", who.Validity, longest)
+	case who.Namespace != "" && len(validation.IsDNS1123Label(who.Namespace)) > 0:
+		return who, exit.Usage("use only lowercase letters, digits and dashes", "kinstall kubeconfig: -namespace %q is not a valid namespace name", who.Namespace)
+	case who.User != "" && who.Validity == 0:
+		who.Validity = min(userValidity, longest)
 	}
 	return who, nil
+}
+
+func kubeconfigFlag() cli.Flag {
+	return &cli.StringFlag{Name: "kubeconfig", Usage: "`FILE` after a successful apply, write an administrator's kubeconfig to this file, unless the file exists"}
+}
+
+// checkKubeconfigFlag rejects apply -kubeconfig for an inventory without Kubernetes.
+func checkKubeconfigFlag(c *cli.Context, inv *inventory.Inventory) error {
+	if c.String("kubeconfig") == "" || inv.Kubernetes() {
+		return nil
+	}
+	return exit.Usage("omit -kubeconfig", "%s does not describe a Kubernetes cluster: no host has the role %q", inv.Path, "control-plane")
+}
+
+// saveKubeconfig writes the file that apply -kubeconfig names. It keeps an existing file, because
+// that file may hold the credentials for other clusters.
+func (a *app) saveKubeconfig(c *cli.Context, s *survey) error {
+	path, inv := c.String("kubeconfig"), s.Delta.Plan.Inventory
+	if path == "" {
+		return nil
+	}
+	command := fmt.Sprintf("kinstall kubeconfig %s -out %s", inv.Path, path)
+	if _, err := os.Lstat(path); err == nil {
+		fmt.Fprintf(a.Err, "%s already exists and was not overwritten. To replace it: %s -force\n", path, command)
+		return nil
+	}
+	// The plan has already checked that pki/ is current.
+	config, err := a.backend.Kubeconfig(c.Context, inv, s.passphrase, pipeline.Login{}, func(*plan.Plan) error { return nil })
+	if err == nil {
+		err = localfile.Replace(path, config, 0o600)
+	}
+	if err != nil {
+		return exit.Usage("fix the cause, then run `"+command+"`", "the apply succeeded, but the kubeconfig was not written: %v", err)
+	}
+	if !c.Bool("json") {
+		fmt.Fprintf(a.Out, "To use the cluster: kubectl --kubeconfig %s get nodes\n", path)
+	}
+	return nil
 }

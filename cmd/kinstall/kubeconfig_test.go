@@ -9,6 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -17,18 +19,18 @@ import (
 
 func TestUserKubeconfig(t *testing.T) {
 	const shop = "kubeconfig lab.hcl -user anna -group developers,testers "
-	for args, want := range map[string]login{
+	for args, want := range map[string]pipeline.Login{
 		"kubeconfig lab.hcl":                {},
-		"kubeconfig lab.hcl -valid 1h":      {validity: time.Hour},
-		shop:                                {user: "anna", groups: []string{"developers", "testers"}, validity: 8 * time.Hour},
-		shop + "-valid 24h":                 {user: "anna", groups: []string{"developers", "testers"}, validity: 24 * time.Hour},
-		shop + "-namespace shop -valid=30m": {user: "anna", groups: []string{"developers", "testers"}, validity: 30 * time.Minute, namespace: "shop"},
+		"kubeconfig lab.hcl -valid 1h":      {Validity: time.Hour},
+		shop:                                {User: "anna", Groups: []string{"developers", "testers"}, Validity: 8 * time.Hour},
+		shop + "-valid 24h":                 {User: "anna", Groups: []string{"developers", "testers"}, Validity: 24 * time.Hour},
+		shop + "-namespace shop -valid=30m": {User: "anna", Groups: []string{"developers", "testers"}, Validity: 30 * time.Minute, Namespace: "shop"},
 	} {
 		th := newTestHarness(t)
-		if code := th.run(strings.Fields(args)...); code != exitOK {
+		if code := th.run(strings.Fields(args)...); code != exit.OK {
 			t.Errorf("%s: exit code %d: %s", args, code, th.err.String())
 		}
-		if diff := cmp.Diff(want, th.login, cmp.AllowUnexported(login{})); diff != "" {
+		if diff := cmp.Diff(want, th.login); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", args, diff)
 		}
 	}
@@ -42,7 +44,7 @@ func TestUserKubeconfig(t *testing.T) {
 		"-user an\x1bna":                   `"an\x1bna" is not a valid name`,
 	} {
 		th := newTestHarness(t)
-		if code := th.run(append([]string{"kubeconfig", "lab.hcl"}, strings.Fields(args)...)...); code != exitFailure || !strings.Contains(th.err.String(), want) || th.out.String() != "" {
+		if code := th.run(append([]string{"kubeconfig", "lab.hcl"}, strings.Fields(args)...)...); code != exit.Failure || !strings.Contains(th.err.String(), want) || th.out.String() != "" {
 			t.Errorf("%s: exit code %d: %s%s", args, code, th.err.String(), th.out.String())
 		}
 	}
@@ -63,7 +65,7 @@ func TestKubeconfigHasTheUsersCertificate(t *testing.T) {
 	if err := store.Create(resource.Authority{Name: plan.AuthorityKubernetes, CommonName: "kubernetes", Validity: 10 * 365 * 24 * time.Hour}); err != nil {
 		t.Fatal(err)
 	}
-	content, err := kubeconfig(t.Context(), inv, nil, login{user: "anna", groups: []string{"developers"}, validity: time.Hour, namespace: "shop"}, func(*plan.Plan) error { return nil })
+	content, err := pipeline.Kubeconfig(t.Context(), inv, nil, pipeline.Login{User: "anna", Groups: []string{"developers"}, Validity: time.Hour, Namespace: "shop"}, func(*plan.Plan) error { return nil })
 	if err != nil {
 		t.Fatal(err)
 	}

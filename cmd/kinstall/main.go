@@ -2,12 +2,12 @@
 // that it reaches over SSH.
 //
 // This package parses flags, calls the packages that do the work, and prints the results. app.go
-// lists the commands, and each command has its own file. survey.go loads the inventory, compiles
-// it, reads the state of the hosts and computes the changes. Package plan/render prints the plan,
-// and package progress shows the progress of an apply.
+// lists the commands, and each command has its own file. Package pipeline loads the inventory,
+// compiles it, reads the state of the hosts and computes the changes. Package plan/render prints the
+// plan, and package progress shows the progress of an apply.
 //
 // Plans, reports and other requested output go to standard output. Diagnostics, errors and notices
-// go to standard error. The exit codes are in exit.go.
+// go to standard error. Package exit has the exit codes.
 package main
 
 import (
@@ -16,11 +16,11 @@ import (
 	"os/signal"
 	"runtime/debug"
 	"syscall"
-	"time"
 
-	"golang.org/x/term"
 	"k8s.io/klog/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
+	"github.com/kinstall/kinstall/cmd/internal/terminal"
 	"github.com/kinstall/kinstall/plan"
 )
 
@@ -35,19 +35,7 @@ func main() {
 	slog.SetDefault(slog.New(slog.DiscardHandler))    // Discard Helm's log, which may quote secret chart values.
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-	terminal := func(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
-	c := console{
-		in: os.Stdin, out: os.Stdout, err: os.Stderr,
-		inTerminal: terminal(os.Stdin), outTerminal: terminal(os.Stdout), errTerminal: terminal(os.Stderr),
-		size:    func() (width, height int, err error) { return term.GetSize(int(os.Stdout.Fd())) },
-		environ: os.Environ(),
-		now:     time.Now,
-		after:   time.After,
-	}
-	if c.inTerminal && c.errTerminal {
-		c.password = readPassword
-	}
-	code := run(c, realBackend(), signals, os.Args[1:])
-	restoreTerminal() // restore the terminal if a signal interrupted a passphrase prompt
+	code := run(terminal.System(), backend{pipeline.Real(), bundleReleases}, signals, os.Args[1:])
+	terminal.Restore() // restore the terminal if a signal interrupted a passphrase prompt
 	os.Exit(code)
 }

@@ -17,6 +17,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/hcl/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
+	"github.com/kinstall/kinstall/cmd/internal/terminal"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -70,14 +73,14 @@ host "huashan" {
 // testHarness runs the program with a fake fleet.
 type testHarness struct {
 	t        *testing.T
-	console  console
+	console  terminal.Console
 	out, err lockedBuffer
 	signals  chan os.Signal
 	fleet    *fakeFleet
 	options  fleet.Options
 	restored provision.Snapshots // the snapshots that a restore passed to the fleet
 	inv      *inventory.Inventory
-	login    login            // the identity of the last requested kubeconfig
+	login    pipeline.Login   // the identity of the last requested kubeconfig
 	changes  bool             // if true, a file is missing on emei
 	stage    resource.Stage   // the stage of a CA rotation
 	edit     func(*plan.Plan) // if set, changes the plan and the fake fleet's observations
@@ -91,11 +94,11 @@ func newTestHarness(t *testing.T) *testHarness {
 	th := &testHarness{t: t, signals: make(chan os.Signal, 2), changes: true}
 	th.fleet = &fakeFleet{}
 	clock := time.Date(2026, 3, 14, 9, 26, 53, 0, time.UTC)
-	th.console = console{
-		in: strings.NewReader(""), out: &th.out, err: &th.err,
-		size:    func() (int, int, error) { return 0, 0, errors.New("not a terminal") },
-		environ: []string{"TERM=xterm", "HOME=" + t.TempDir()},
-		now:     func() time.Time { return clock },
+	th.console = terminal.Console{
+		In: strings.NewReader(""), Out: &th.out, Err: &th.err,
+		Size:    func() (int, int, error) { return 0, 0, errors.New("not a terminal") },
+		Environ: []string{"TERM=xterm", "HOME=" + t.TempDir()},
+		Now:     func() time.Time { return clock },
 	}
 	return th
 }
@@ -108,15 +111,15 @@ func (th *testHarness) run(args ...string) int {
 	if th.load == nil {
 		th.load = inventory.Load
 	}
-	b := backend{load: th.load, check: check, kubeconfig: func(_ context.Context, inv *inventory.Inventory, _ passphrase, who login, checkPKI func(*plan.Plan) error) ([]byte, error) {
+	b := backend{Backend: pipeline.Backend{Load: th.load, Check: pipeline.Check, Kubeconfig: func(_ context.Context, inv *inventory.Inventory, _ pipeline.Passphrase, who pipeline.Login, checkPKI func(*plan.Plan) error) ([]byte, error) {
 		th.login = who
 		if err := checkPKI(plan.PKIPlan(inv, nil)); err != nil {
 			return nil, err
 		}
 		return []byte("kubeconfig of " + inv.Cluster.Name + "\n"), nil
-	}}
-	b.connect = func(*inventory.Inventory) connector {
-		return func(fleet.Options, provision.Snapshots) connectedFleet { return th.fleet }
+	}}}
+	b.Connect = func(*inventory.Inventory) pipeline.Connector {
+		return func(fleet.Options, provision.Snapshots) pipeline.Fleet { return th.fleet }
 	}
 	b.bundle = func(_ context.Context, inv *inventory.Inventory, _ *inventory.Lock, into *bundleDir) error {
 		if inv.Artifacts.Source == into.dir {
@@ -127,7 +130,7 @@ func (th *testHarness) run(args ...string) int {
 		}
 		return nil
 	}
-	b.prepare = func(_ context.Context, inv *inventory.Inventory, _ *inventory.Lock, _ passphrase, rotate string) (*prepared, hcl.Diagnostics, error) {
+	b.Prepare = func(_ context.Context, inv *inventory.Inventory, _ *inventory.Lock, _ pipeline.Passphrase, rotate string) (*pipeline.Prepared, hcl.Diagnostics, error) {
 		th.inv = inv
 		p := th.plan(inv)
 		if th.edit != nil {
@@ -136,19 +139,19 @@ func (th *testHarness) run(args ...string) int {
 		if rotate != "" {
 			p.Steps = append(p.Steps, plan.Step{Host: plan.Operator, Resource: resource.Authority{Name: rotate, Exists: true, Stage: th.stage}})
 		}
-		return &prepared{plan: p, connect: func(o fleet.Options, snapshots provision.Snapshots) connectedFleet {
+		return &pipeline.Prepared{Plan: p, Connect: func(o fleet.Options, snapshots provision.Snapshots) pipeline.Fleet {
 			th.options, th.restored = o, snapshots
 			return th.fleet
 		}}, nil, nil
 	}
-	b.prepareReset = func(inv *inventory.Inventory, how resource.Reset, _ passphrase) (*prepared, error) {
+	b.PrepareReset = func(inv *inventory.Inventory, how resource.Reset, _ pipeline.Passphrase) (*pipeline.Prepared, error) {
 		th.plan(inv)
 		for _, o := range th.fleet.observed.Hosts {
 			if o.Err == nil {
 				addOriginals(o)
 			}
 		}
-		return &prepared{plan: plan.Dismantle(inv, how), connect: func(fleet.Options, provision.Snapshots) connectedFleet { return th.fleet }}, nil
+		return &pipeline.Prepared{Plan: plan.Dismantle(inv, how), Connect: func(fleet.Options, provision.Snapshots) pipeline.Fleet { return th.fleet }}, nil
 	}
 	return run(th.console, b, th.signals, args)
 }
@@ -332,52 +335,52 @@ func TestCommandOutput(t *testing.T) {
 		calls []string
 	}{
 		{name: "plan", args: []string{"plan", "lab.hcl"}, calls: []string{"observe shaolin,wudang,emei,huashan", "close"}},
-		{name: "plan-detailed", args: []string{"plan", "-detailed-exitcode", "lab.hcl"}, code: exitChanges},
+		{name: "plan-detailed", args: []string{"plan", "-detailed-exitcode", "lab.hcl"}, code: exit.Changes},
 		{name: "plan-json", args: []string{"plan", "lab.hcl", "--json", "-limit", "emei"}, calls: []string{"observe emei", "close"}},
-		{name: "approve-planned", args: []string{"approve", "lab.hcl"}, code: exitFailure},
+		{name: "approve-planned", args: []string{"approve", "lab.hcl"}, code: exit.Failure},
 		{name: "approve-none", setup: withCSRs(), args: []string{"approve", "lab.hcl"}, calls: []string{"approve", "close"}},
 		{name: "approve-refused", setup: withCSRs(
 			fleet.Decision{Request: "csr-a", User: "system:node:emei"},
 			fleet.Decision{Request: "csr-b", User: "system:node:huashan", Misfits: []string{"the address 10.27.52.71 does not belong to the node", "the address 10.27.52.80 is missing"}},
 			fleet.Decision{Request: "csr-c", User: "system:node:\x1b[2Jmallory", Unknown: true},
 			fleet.Decision{Request: "\x1b[2Jcsr-d\ncsr-e", User: "system:node:emei"},
-		), args: []string{"approve", "lab.hcl"}, code: exitFailure, calls: []string{"approve", "close"}},
+		), args: []string{"approve", "lab.hcl"}, code: exit.Failure, calls: []string{"approve", "close"}},
 		{name: "approve-no-api", setup: func(th *testHarness) { withCSRs()(th); th.fleet.decisionErr = errors.New("no API server answers yet") },
-			args: []string{"approve", "lab.hcl"}, code: exitFailure, calls: []string{"approve", "close"}},
+			args: []string{"approve", "lab.hcl"}, code: exit.Failure, calls: []string{"approve", "close"}},
 		{name: "plan-none", setup: noChanges, args: []string{"plan", "lab.hcl", "-detailed-exitcode"}},
 		{name: "plan-limit", args: []string{"plan", "lab.hcl", "-limit", "huashan,wudang", "-detailed-exitcode"}, calls: []string{"observe wudang,huashan", "close"}},
-		{name: "plan-forget-in-inventory", args: []string{"plan", "lab.hcl", "-forget", "huashan"}, code: exitFailure},
-		{name: "plan-forget-unknown", args: []string{"plan", "lab.hcl", "-forget", "songshan"}, code: exitFailure, calls: []string{"observe shaolin,wudang,emei,huashan", "close"}},
-		{name: "plan-forget-limit", args: []string{"plan", "lab.hcl", "-forget", "songshan", "-limit", "emei"}, code: exitFailure},
-		{name: "plan-limit-unknown", args: []string{"plan", "lab.hcl", "-limit", "huoshan"}, code: exitFailure},
+		{name: "plan-forget-in-inventory", args: []string{"plan", "lab.hcl", "-forget", "huashan"}, code: exit.Failure},
+		{name: "plan-forget-unknown", args: []string{"plan", "lab.hcl", "-forget", "songshan"}, code: exit.Failure, calls: []string{"observe shaolin,wudang,emei,huashan", "close"}},
+		{name: "plan-forget-limit", args: []string{"plan", "lab.hcl", "-forget", "songshan", "-limit", "emei"}, code: exit.Failure},
+		{name: "plan-limit-unknown", args: []string{"plan", "lab.hcl", "-limit", "huoshan"}, code: exit.Failure},
 		{name: "plan-addresses", args: []string{"plan", "lab.hcl", "-show-addresses"}},
-		{name: "plan-unreachable", setup: emeiIsDown, args: []string{"plan", "lab.hcl", "-detailed-exitcode"}, code: exitUnreachable},
-		{name: "plan-problem", setup: problem, args: []string{"plan", "lab.hcl"}, code: exitFailure},
+		{name: "plan-unreachable", setup: emeiIsDown, args: []string{"plan", "lab.hcl", "-detailed-exitcode"}, code: exit.Unreachable},
+		{name: "plan-problem", setup: problem, args: []string{"plan", "lab.hcl"}, code: exit.Failure},
 		{name: "plan-var", args: []string{"plan", "-var", "version=1.35.1", "lab.hcl"}},
-		{name: "plan-broken", setup: broken, args: []string{"plan", "lab.hcl"}, code: exitFailure, calls: []string{}},
-		{name: "plan-broken-json", setup: broken, args: []string{"plan", "lab.hcl", "-json"}, code: exitFailure, calls: []string{}},
-		{name: "apply-broken-json", setup: broken, args: []string{"apply", "lab.hcl", "-json", "-yes"}, code: exitFailure, calls: []string{}},
+		{name: "plan-broken", setup: broken, args: []string{"plan", "lab.hcl"}, code: exit.Failure, calls: []string{}},
+		{name: "plan-broken-json", setup: broken, args: []string{"plan", "lab.hcl", "-json"}, code: exit.Failure, calls: []string{}},
+		{name: "apply-broken-json", setup: broken, args: []string{"apply", "lab.hcl", "-json", "-yes"}, code: exit.Failure, calls: []string{}},
 		{name: "apply-not-started", setup: func(th *testHarness) {
 			th.fleet.apply = func(context.Context, *plan.Delta, func(provision.Event)) (*provision.Report, error) {
 				return nil, &provision.LocalError{Err: errors.New("the lock file can't be written to /srv/lab: write to /srv/lab: read-only file system")}
 			}
-		}, args: []string{"apply", "lab.hcl", "-yes"}, code: exitFailure},
+		}, args: []string{"apply", "lab.hcl", "-yes"}, code: exit.Failure},
 		{name: "apply", args: []string{"apply", "lab.hcl", "-yes"},
 			calls: []string{"lock shaolin,wudang,emei,huashan for kinstall apply", "observe shaolin,wudang,emei,huashan", "apply", "release", "close"}},
 		{name: "apply-json", args: []string{"apply", "lab.hcl", "-yes", "-json", "-limit", "emei"}},
-		{name: "apply-json-asks", args: []string{"apply", "lab.hcl", "-json"}, code: exitFailure, calls: []string{}},
-		{name: "apply-no-terminal", args: []string{"apply", "lab.hcl"}, code: exitFailure, calls: []string{}},
-		{name: "apply-absent", args: []string{"apply", "absent.plan"}, code: exitFailure, calls: []string{}},
+		{name: "apply-json-asks", args: []string{"apply", "lab.hcl", "-json"}, code: exit.Failure, calls: []string{}},
+		{name: "apply-no-terminal", args: []string{"apply", "lab.hcl"}, code: exit.Failure, calls: []string{}},
+		{name: "apply-absent", args: []string{"apply", "absent.plan"}, code: exit.Failure, calls: []string{}},
 		{name: "apply-confirmed", setup: answer("yes\n"), args: []string{"apply", "lab.hcl"}},
-		{name: "apply-refused", setup: answer("y\n"), args: []string{"apply", "lab.hcl"}, code: exitFailure,
+		{name: "apply-refused", setup: answer("y\n"), args: []string{"apply", "lab.hcl"}, code: exit.Failure,
 			calls: []string{"lock shaolin,wudang,emei,huashan for kinstall apply", "observe shaolin,wudang,emei,huashan", "release", "close"}},
-		{name: "apply-end-of-input", setup: answer(""), args: []string{"apply", "lab.hcl"}, code: exitFailure},
+		{name: "apply-end-of-input", setup: answer(""), args: []string{"apply", "lab.hcl"}, code: exit.Failure},
 		{name: "apply-none", setup: noChanges, args: []string{"apply", "lab.hcl", "-y"},
 			calls: []string{"lock shaolin,wudang,emei,huashan for kinstall apply", "observe shaolin,wudang,emei,huashan", "apply", "release", "close"}},
-		{name: "apply-unreachable", setup: emeiIsDown, args: []string{"apply", "lab.hcl", "-yes"}, code: exitUnreachable},
+		{name: "apply-unreachable", setup: emeiIsDown, args: []string{"apply", "lab.hcl", "-yes"}, code: exit.Unreachable},
 		{name: "plan-no-key", setup: func(th *testHarness) {
 			th.fleet.access = &ssh.SettingError{Err: errors.New("key file: open /home/ann/.ssh/id_ed25519: no such file or directory (for shaolin, wudang, emei, huashan)"), Advice: "make a key"}
-		}, args: []string{"plan", "lab.hcl"}, code: exitFailure, calls: []string{"close"}},
+		}, args: []string{"plan", "lab.hcl"}, code: exit.Failure, calls: []string{"close"}},
 		{name: "plan-skip-unreachable", setup: emeiIsDown, args: []string{"plan", "lab.hcl", "-skip-unreachable", "-detailed-exitcode"}},
 		{name: "plan-skip-unreachable-json", setup: emeiIsDown, args: []string{"plan", "lab.hcl", "-skip-unreachable", "-json"}},
 		{name: "apply-skip-unreachable", setup: shaolinIsDown, args: []string{"apply", "lab.hcl", "-yes", "-skip-unreachable"}},
@@ -386,68 +389,68 @@ func TestCommandOutput(t *testing.T) {
 		{name: "apply-skip-unreachable-quorum", setup: func(th *testHarness) {
 			emeiIsDown(th)
 			th.fleet.unreachable["wudang"] = errors.New("wudang: connect to 10.24.138.208:22: no route to host")
-		}, args: []string{"apply", "lab.hcl", "-yes", "-skip-unreachable"}, code: exitUnreachable,
+		}, args: []string{"apply", "lab.hcl", "-yes", "-skip-unreachable"}, code: exit.Unreachable,
 			calls: []string{"lock shaolin,wudang,emei,huashan for kinstall apply", "observe shaolin,wudang,emei,huashan", "release", "close"}},
-		{name: "apply-skip-unreachable-all", setup: emeiIsDown, args: []string{"apply", "lab.hcl", "-yes", "-skip-unreachable", "-limit", "emei"}, code: exitUnreachable},
+		{name: "apply-skip-unreachable-all", setup: emeiIsDown, args: []string{"apply", "lab.hcl", "-yes", "-skip-unreachable", "-limit", "emei"}, code: exit.Unreachable},
 		{name: "apply-unreachable-limited", setup: emeiIsDown, args: []string{"apply", "lab.hcl", "-yes", "-limit", "shaolin"}},
-		{name: "apply-problem", setup: problem, args: []string{"apply", "lab.hcl", "-yes"}, code: exitFailure},
+		{name: "apply-problem", setup: problem, args: []string{"apply", "lab.hcl", "-yes"}, code: exit.Failure},
 		{name: "apply-locked", setup: func(th *testHarness) {
 			th.fleet.lockErr = &ssh.LockedError{Host: "emei", Path: "/run/kinstall.lock", Holder: "kinstall apply by ann on desk"}
-		}, args: []string{"apply", "lab.hcl", "-yes"}, code: exitFailure, calls: []string{"lock shaolin,wudang,emei,huashan for kinstall apply", "close"}},
+		}, args: []string{"apply", "lab.hcl", "-yes"}, code: exit.Failure, calls: []string{"lock shaolin,wudang,emei,huashan for kinstall apply", "close"}},
 		{name: "apply-no-majority", setup: func(th *testHarness) {
 			th.fleet.lockErr = &fleet.NoMajorityError{Locked: 1, Of: 3, Failed: map[string]error{
 				"wudang": errors.New("wudang: connect to 10.24.138.208:22: no route to host"),
 				"emei":   errors.New("emei: lock /run/kinstall.lock: exit code 70: flock: 9: No locks available"),
 			}}
-		}, args: []string{"apply", "lab.hcl", "-yes", "-limit", "huashan"}, code: exitUnreachable, calls: []string{"lock huashan for kinstall apply", "close"}},
-		{name: "apply-lock-timeout-negative", args: []string{"apply", "lab.hcl", "-yes", "-lock-timeout=-1s"}, code: exitFailure, calls: []string{}},
-		{name: "apply-failed", setup: func(th *testHarness) { th.fleet.apply = failFirst(exitFailed("write file")) }, args: []string{"apply", "lab.hcl", "-yes"}, code: exitFailure},
+		}, args: []string{"apply", "lab.hcl", "-yes", "-limit", "huashan"}, code: exit.Unreachable, calls: []string{"lock huashan for kinstall apply", "close"}},
+		{name: "apply-lock-timeout-negative", args: []string{"apply", "lab.hcl", "-yes", "-lock-timeout=-1s"}, code: exit.Failure, calls: []string{}},
+		{name: "apply-failed", setup: func(th *testHarness) { th.fleet.apply = failFirst(exitFailed("write file")) }, args: []string{"apply", "lab.hcl", "-yes"}, code: exit.Failure},
 		{name: "apply-failed-json", setup: func(th *testHarness) { th.fleet.apply = failFirst(exitFailed("write file")) },
-			args: []string{"apply", "lab.hcl", "-yes", "-json", "-limit", "emei"}, code: exitFailure},
+			args: []string{"apply", "lab.hcl", "-yes", "-json", "-limit", "emei"}, code: exit.Failure},
 		{name: "apply-stale", setup: func(th *testHarness) {
 			th.fleet.apply = failFirst(fmt.Errorf("emei: create file:/etc/kinstall.conf: %w", fleet.ErrStale))
-		}, args: []string{"apply", "lab.hcl", "-yes"}, code: exitStale},
-		{name: "apply-crash", setup: func(th *testHarness) { th.fleet.apply = failFirst(crash("emei")) }, args: []string{"apply", "lab.hcl", "-yes"}, code: exitFailure},
+		}, args: []string{"apply", "lab.hcl", "-yes"}, code: exit.Stale},
+		{name: "apply-crash", setup: func(th *testHarness) { th.fleet.apply = failFirst(crash("emei")) }, args: []string{"apply", "lab.hcl", "-yes"}, code: exit.Failure},
 		{name: "apply-crash-elsewhere", setup: func(th *testHarness) {
 			th.fleet.apply = failFirst(fmt.Errorf("not changed, because the other members can't tolerate its downtime: wudang: connection refused: on wudang, %w", crash("wudang")))
-		}, args: []string{"apply", "lab.hcl", "-yes"}, code: exitFailure},
-		{name: "apply-color", setup: func(th *testHarness) { th.console.outTerminal = true }, args: []string{"apply", "lab.hcl", "-yes"}},
+		}, args: []string{"apply", "lab.hcl", "-yes"}, code: exit.Failure},
+		{name: "apply-color", setup: func(th *testHarness) { th.console.OutTerminal = true }, args: []string{"apply", "lab.hcl", "-yes"}},
 		{name: "apply-no-color-variable", setup: func(th *testHarness) {
-			th.console.outTerminal = true
-			th.console.environ = append(th.console.environ, "NO_COLOR=1", "TERM=dumb")
+			th.console.OutTerminal = true
+			th.console.Environ = append(th.console.Environ, "NO_COLOR=1", "TERM=dumb")
 		}, args: []string{"apply", "lab.hcl", "-yes"}},
 		{name: "status", setup: healthyCluster, args: []string{"status", "lab.hcl"}, calls: []string{"observe shaolin,wudang,emei,huashan", "look at 5", "close"}},
 		{name: "status-json", setup: healthyCluster, args: []string{"status", "lab.hcl", "-json"}},
 		{name: "status-unhealthy", setup: func(th *testHarness) {
 			healthyCluster(th)
 			th.fleet.failed = map[resource.Check]error{{Kind: resource.CheckAPIServer, Host: "emei"}: &fact.NotReadyError{Server: "emei", Err: errors.New("\x1b[2Jconnection refused")}}
-		}, args: []string{"status", "lab.hcl"}, code: exitFailure},
-		{name: "status-unreachable", setup: func(th *testHarness) { healthyCluster(th); emeiIsDown(th) }, args: []string{"status", "lab.hcl"}, code: exitUnreachable},
-		{name: "status-broken", setup: broken, args: []string{"status", "lab.hcl"}, code: exitFailure, calls: []string{}},
+		}, args: []string{"status", "lab.hcl"}, code: exit.Failure},
+		{name: "status-unreachable", setup: func(th *testHarness) { healthyCluster(th); emeiIsDown(th) }, args: []string{"status", "lab.hcl"}, code: exit.Unreachable},
+		{name: "status-broken", setup: broken, args: []string{"status", "lab.hcl"}, code: exit.Failure, calls: []string{}},
 		{name: "reset", args: []string{"reset", "lab.hcl", "-confirm", "wuxia"},
 			calls: []string{"lock shaolin,wudang,emei,huashan for kinstall reset", "observe shaolin,wudang,emei,huashan", "apply", "release", "close"}},
 		{name: "reset-typed", setup: answer("wuxia\n"), args: []string{"reset", "lab.hcl", "-packages"}},
-		{name: "reset-not-typed", setup: answer("yes\n"), args: []string{"reset", "lab.hcl"}, code: exitFailure,
+		{name: "reset-not-typed", setup: answer("yes\n"), args: []string{"reset", "lab.hcl"}, code: exit.Failure,
 			calls: []string{"lock shaolin,wudang,emei,huashan for kinstall reset", "observe shaolin,wudang,emei,huashan", "release", "close"}},
 		{name: "reset-dry-run", args: []string{"reset", "lab.hcl", "-dry-run"}, calls: []string{"observe shaolin,wudang,emei,huashan", "close"}},
 		{name: "reset-none", setup: alreadyReset, args: []string{"reset", "lab.hcl", "-confirm", "wuxia"},
 			calls: []string{"lock shaolin,wudang,emei,huashan for kinstall reset", "observe shaolin,wudang,emei,huashan", "release", "close"}},
-		{name: "reset-other-name", args: []string{"reset", "lab.hcl", "-confirm", "jianghu"}, code: exitFailure, calls: []string{}},
-		{name: "reset-yes", args: []string{"reset", "lab.hcl", "-yes"}, code: exitFailure, calls: []string{}},
-		{name: "reset-no-terminal", args: []string{"reset", "lab.hcl"}, code: exitFailure, calls: []string{}},
-		{name: "reset-problem", setup: problem, args: []string{"reset", "lab.hcl", "-confirm", "jianghu"}, code: exitFailure},
-		{name: "reset-unreachable", setup: emeiIsDown, args: []string{"reset", "lab.hcl", "-confirm", "wuxia"}, code: exitUnreachable},
+		{name: "reset-other-name", args: []string{"reset", "lab.hcl", "-confirm", "jianghu"}, code: exit.Failure, calls: []string{}},
+		{name: "reset-yes", args: []string{"reset", "lab.hcl", "-yes"}, code: exit.Failure, calls: []string{}},
+		{name: "reset-no-terminal", args: []string{"reset", "lab.hcl"}, code: exit.Failure, calls: []string{}},
+		{name: "reset-problem", setup: problem, args: []string{"reset", "lab.hcl", "-confirm", "jianghu"}, code: exit.Failure},
+		{name: "reset-unreachable", setup: emeiIsDown, args: []string{"reset", "lab.hcl", "-confirm", "wuxia"}, code: exit.Unreachable},
 		{name: "reset-skip-unreachable", setup: emeiIsDown, args: []string{"reset", "lab.hcl", "-confirm", "wuxia", "-skip-unreachable"}},
 		{name: "reset-host", setup: huashanLeaves, args: []string{"reset", "lab.hcl", "-host", "huashan", "-yes"},
 			calls: []string{"lock shaolin,wudang,emei for kinstall reset", "observe shaolin,wudang,emei", "apply", "release", "close"}},
-		{name: "reset-host-unknown", args: []string{"reset", "lab.hcl", "-host", "huoshan", "-yes"}, code: exitFailure, calls: []string{}},
-		{name: "reset-last-control-plane", args: []string{"reset", "lab.hcl", "-host", "shaolin,wudang,emei", "-yes"}, code: exitFailure, calls: []string{}},
+		{name: "reset-host-unknown", args: []string{"reset", "lab.hcl", "-host", "huoshan", "-yes"}, code: exit.Failure, calls: []string{}},
+		{name: "reset-last-control-plane", args: []string{"reset", "lab.hcl", "-host", "shaolin,wudang,emei", "-yes"}, code: exit.Failure, calls: []string{}},
 		{name: "validate", args: []string{"validate", "lab.hcl"}},
 		{name: "validate-docker", setup: dockerOnly, args: []string{"validate", "lab.hcl"}},
-		{name: "kubeconfig-docker", setup: dockerOnly, args: []string{"kubeconfig", "lab.hcl"}, code: exitFailure},
-		{name: "validate-broken", setup: broken, args: []string{"validate", "lab.hcl"}, code: exitFailure},
-		{name: "validate-json", setup: broken, args: []string{"validate", "-json", "lab.hcl"}, code: exitFailure},
-		{name: "validate-absent", args: []string{"validate", "no.hcl"}, code: exitFailure},
+		{name: "kubeconfig-docker", setup: dockerOnly, args: []string{"kubeconfig", "lab.hcl"}, code: exit.Failure},
+		{name: "validate-broken", setup: broken, args: []string{"validate", "lab.hcl"}, code: exit.Failure},
+		{name: "validate-json", setup: broken, args: []string{"validate", "-json", "lab.hcl"}, code: exit.Failure},
+		{name: "validate-absent", args: []string{"validate", "no.hcl"}, code: exit.Failure},
 		{name: "kubeconfig", args: []string{"kubeconfig", "lab.hcl"}},
 		{name: "bundle", args: []string{"bundle", "lab.hcl", "-out", "/media/site"}},
 		{name: "bundle-source", setup: func(th *testHarness) {
@@ -458,20 +461,20 @@ func TestCommandOutput(t *testing.T) {
 				"      initContainers: [{name: first, image: busybox}]\n      containers: [{name: web, image: nginx:1.27}]\n")
 			write(th.t, "lab.hcl", labInventory+"\naddon \"web\" {\n  manifests = [\"web.yaml\"]\n  images    = [\"docker.io/library/nginx:1.27\"]\n}\n")
 		}, args: []string{"bundle", "lab.hcl", "-out", "/media/site"}},
-		{name: "bundle-no-destination", args: []string{"bundle", "lab.hcl"}, code: exitFailure},
+		{name: "bundle-no-destination", args: []string{"bundle", "lab.hcl"}, code: exit.Failure},
 		{name: "init", args: []string{"init", "new.hcl"}},
-		{name: "init-exists", args: []string{"init", "lab.hcl"}, code: exitFailure},
-		{name: "unknown-command", args: []string{"aply", "lab.hcl"}, code: exitFailure},
-		{name: "unknown-flag", args: []string{"plan", "lab.hcl", "-detail-exitcode"}, code: exitFailure},
-		{name: "flag-without-value", args: []string{"plan", "lab.hcl", "-limit"}, code: exitFailure},
-		{name: "flag-before-command", args: []string{"-limit", "emei", "plan", "lab.hcl"}, code: exitFailure},
-		{name: "bad-number", args: []string{"plan", "lab.hcl", "-parallelism=many"}, code: exitFailure},
-		{name: "bad-duration", args: []string{"plan", "lab.hcl", "-observe-timeout", "9999999999h"}, code: exitFailure},
-		{name: "bad-parallelism", args: []string{"plan", "lab.hcl", "-parallelism", "0"}, code: exitFailure},
-		{name: "bad-var", args: []string{"plan", "lab.hcl", "-var", "version"}, code: exitFailure},
-		{name: "no-file", args: []string{"plan"}, code: exitFailure},
-		{name: "two-files", args: []string{"plan", "lab.hcl", "emei"}, code: exitFailure},
-		{name: "no-command", code: exitFailure},
+		{name: "init-exists", args: []string{"init", "lab.hcl"}, code: exit.Failure},
+		{name: "unknown-command", args: []string{"aply", "lab.hcl"}, code: exit.Failure},
+		{name: "unknown-flag", args: []string{"plan", "lab.hcl", "-detail-exitcode"}, code: exit.Failure},
+		{name: "flag-without-value", args: []string{"plan", "lab.hcl", "-limit"}, code: exit.Failure},
+		{name: "flag-before-command", args: []string{"-limit", "emei", "plan", "lab.hcl"}, code: exit.Failure},
+		{name: "bad-number", args: []string{"plan", "lab.hcl", "-parallelism=many"}, code: exit.Failure},
+		{name: "bad-duration", args: []string{"plan", "lab.hcl", "-observe-timeout", "9999999999h"}, code: exit.Failure},
+		{name: "bad-parallelism", args: []string{"plan", "lab.hcl", "-parallelism", "0"}, code: exit.Failure},
+		{name: "bad-var", args: []string{"plan", "lab.hcl", "-var", "version"}, code: exit.Failure},
+		{name: "no-file", args: []string{"plan"}, code: exit.Failure},
+		{name: "two-files", args: []string{"plan", "lab.hcl", "emei"}, code: exit.Failure},
+		{name: "no-command", code: exit.Failure},
 	} {
 		t.Run(s.name, func(t *testing.T) {
 			th := newTestHarness(t)
@@ -567,8 +570,8 @@ func dockerOnly(th *testHarness) {
 
 func answer(text string) func(*testHarness) {
 	return func(th *testHarness) {
-		th.console.inTerminal = true
-		th.console.in = strings.NewReader(text)
+		th.console.InTerminal = true
+		th.console.In = strings.NewReader(text)
 	}
 }
 
@@ -580,7 +583,7 @@ func TestHelp(t *testing.T) {
 		"apply": {"help", "apply"}, "backup": {"backup", "-h"}, "restore": {"restore", "-h"}, "recover": {"recover", "-h"}, "approve": {"approve", "-h"}, "kubeconfig": {"kubeconfig", "-help"}, "bundle": {"bundle", "-h"}, "version": {"version", "-h"}, "show": {"show", "-h"}, "graph": {"graph", "-h"},
 		"explain": {"explain", "-h"}, "reset": {"reset", "-h"}, "reboot": {"reboot", "-h"}, "rotate": {"rotate", "-h"}, "status": {"status", "-h"}, "completion": {"completion", "-h"}, "man": {"man", "-h"},
 	} {
-		if code := th.run(args...); code != exitOK {
+		if code := th.run(args...); code != exit.OK {
 			t.Errorf("%v: exit code %d: %s", args, code, th.err.String())
 		}
 		text := th.out.String()
@@ -595,14 +598,14 @@ func TestHelp(t *testing.T) {
 
 func TestOptionsReachTheFleet(t *testing.T) {
 	th := newTestHarness(t)
-	if code := th.run("plan", "-parallelism=7", "lab.hcl", "-trust-on-first-use"); code != exitOK {
+	if code := th.run("plan", "-parallelism=7", "lab.hcl", "-trust-on-first-use"); code != exit.OK {
 		t.Fatal(th.err.String())
 	}
 	if th.options.Parallelism != 7 || !th.options.TrustOnFirstUse {
 		t.Errorf("got %+v", th.options)
 	}
 	th.fleet.apply = succeed
-	if code := th.run("apply", "lab.hcl", "-yes", "-lock-timeout", "10m"); code != exitOK {
+	if code := th.run("apply", "lab.hcl", "-yes", "-lock-timeout", "10m"); code != exit.OK {
 		t.Fatal(th.err.String())
 	}
 	if th.options.LockTimeout != 10*time.Minute {
@@ -618,10 +621,10 @@ func TestOptionsReachTheFleet(t *testing.T) {
 func TestVariablesKeepCommas(t *testing.T) {
 	th := newTestHarness(t)
 	var got inventory.Options
-	b := backend{check: check, load: func(_ string, o inventory.Options) (*inventory.Inventory, *inventory.Lock, hcl.Diagnostics) {
+	b := backend{Backend: pipeline.Backend{Check: pipeline.Check, Load: func(_ string, o inventory.Options) (*inventory.Inventory, *inventory.Lock, hcl.Diagnostics) {
 		got = o
 		return nil, nil, hcl.Diagnostics{{Severity: hcl.DiagError, Summary: "enough"}}
-	}}
+	}}}
 	run(th.console, b, th.signals, []string{"plan", "lab.hcl", "-var", "a=1,2", "-var", "b= x=y ", "-var-file", "a,b.hcl"})
 	if diff := cmp.Diff(map[string]string{"a": "1,2", "b": " x=y "}, got.Vars); diff != "" {
 		t.Error(diff)
@@ -640,7 +643,7 @@ func TestInterruptWhileObserving(t *testing.T) {
 		<-ctx.Done()
 		return ctx.Err()
 	}
-	if code := th.run("plan", "lab.hcl"); code != exitInterrupted {
+	if code := th.run("plan", "lab.hcl"); code != exit.Interrupted {
 		t.Errorf("exit code %d", code)
 	}
 	if got := th.err.String(); got != "Interrupted; nothing was changed.\n" {
@@ -653,12 +656,12 @@ func TestInterruptAtPrompt(t *testing.T) {
 	th := newTestHarness(t)
 	r, w := io.Pipe()
 	defer w.Close()
-	th.console.inTerminal, th.console.in = true, r
+	th.console.InTerminal, th.console.In = true, r
 	th.fleet.observe = func(context.Context) error {
 		th.signals <- os.Interrupt
 		return nil
 	}
-	if code := th.run("apply", "lab.hcl"); code != exitInterrupted {
+	if code := th.run("apply", "lab.hcl"); code != exit.Interrupted {
 		t.Errorf("exit code %d: %s", code, th.err.String())
 	}
 }
@@ -697,7 +700,7 @@ func TestInterruptWhileApplying(t *testing.T) {
 		return report, provision.ErrInterrupted
 	}
 	code := th.run("apply", "lab.hcl", "-yes")
-	if code != exitInterrupted {
+	if code != exit.Interrupted {
 		t.Errorf("exit code %d", code)
 	}
 	golden(t, "apply-interrupted.txt", fmt.Sprintf("%s--- stderr\n%s--- exit code %d\n", th.out.String(), th.err.String(), code))
@@ -715,7 +718,7 @@ func TestSecondInterruptAborts(t *testing.T) {
 		<-hang
 		return &provision.Report{}, nil
 	}
-	if code := th.run("apply", "lab.hcl", "-yes"); code != exitInterrupted {
+	if code := th.run("apply", "lab.hcl", "-yes"); code != exit.Interrupted {
 		t.Errorf("exit code %d", code)
 	}
 	if !strings.Contains(th.err.String(), "Aborted.") {
@@ -725,7 +728,7 @@ func TestSecondInterruptAborts(t *testing.T) {
 
 func TestInitWritesTheStarterOnce(t *testing.T) {
 	th := newTestHarness(t)
-	if code := th.run("init"); code != exitOK {
+	if code := th.run("init"); code != exit.OK {
 		t.Fatal(th.err.String())
 	}
 	written, err := os.ReadFile(starterFile)
@@ -736,7 +739,7 @@ func TestInitWritesTheStarterOnce(t *testing.T) {
 		t.Error(diff)
 	}
 	write(t, starterFile, "mine")
-	if code := th.run("init"); code != exitFailure {
+	if code := th.run("init"); code != exit.Failure {
 		t.Errorf("a second init: exit code %d", code)
 	}
 	if left, _ := os.ReadFile(starterFile); string(left) != "mine" {
@@ -762,18 +765,18 @@ func TestKubeconfigFileIsPrivate(t *testing.T) {
 			t.Errorf("left behind: %v", left)
 		}
 	}
-	if code := th.run("kubeconfig", "lab.hcl", "-out", "kubeconfig"); code != exitOK || th.out.String() != "" {
+	if code := th.run("kubeconfig", "lab.hcl", "-out", "kubeconfig"); code != exit.OK || th.out.String() != "" {
 		t.Fatalf("exit code %d: %s%s", code, th.out.String(), th.err.String())
 	}
 	check()
-	if code := th.run("kubeconfig", "lab.hcl", "-out", "kubeconfig"); code != exitFailure {
+	if code := th.run("kubeconfig", "lab.hcl", "-out", "kubeconfig"); code != exit.Failure {
 		t.Errorf("over an existing file: exit code %d", code)
 	}
 	if err := os.Chmod("kubeconfig", 0o644); err != nil {
 		t.Fatal(err)
 	}
 	write(t, "kubeconfig", "other")
-	if code := th.run("kubeconfig", "-force", "lab.hcl", "-out", "kubeconfig"); code != exitOK {
+	if code := th.run("kubeconfig", "-force", "lab.hcl", "-out", "kubeconfig"); code != exit.OK {
 		t.Fatal(th.err.String())
 	}
 	check()
@@ -782,7 +785,7 @@ func TestKubeconfigFileIsPrivate(t *testing.T) {
 func TestVersion(t *testing.T) {
 	th := newTestHarness(t)
 	for _, args := range [][]string{{"version"}, {"-version"}, {"--version"}, {"-v"}} {
-		if code := th.run(args...); code != exitOK || !strings.HasPrefix(th.out.String(), "kinstall ") || !strings.Contains(th.out.String(), "1.36") {
+		if code := th.run(args...); code != exit.OK || !strings.HasPrefix(th.out.String(), "kinstall ") || !strings.Contains(th.out.String(), "1.36") {
 			t.Errorf("%v: exit code %d: %s", args, code, th.out.String())
 		}
 	}

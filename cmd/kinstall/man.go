@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 )
 
 func (a *app) manCommand() *cli.Command {
@@ -43,7 +45,7 @@ func manPage(root *cli.App, version, date string) string {
 		b.WriteString(".PP\nExamples:\n" + preformatted(c.UsageText))
 	}
 	b.WriteString(".SH EXAMPLES\n" + preformatted(overviewExamples))
-	b.WriteString(".SH EXIT STATUS\n" + preformatted(exitCodes))
+	b.WriteString(".SH EXIT STATUS\n" + preformatted(exit.Help))
 	return b.String()
 }
 

@@ -5,12 +5,14 @@ import (
 	"runtime/debug"
 	"strings"
 	"testing"
+
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 )
 
 // The man page contains sample commands, flags and exit codes, and groff reports no warnings.
 func TestManPage(t *testing.T) {
 	th := newTestHarness(t)
-	if code := th.run("man"); code != exitOK {
+	if code := th.run("man"); code != exit.OK {
 		t.Fatal(th.err.String())
 	}
 	page := th.out.String()

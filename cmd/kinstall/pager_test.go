@@ -6,15 +6,17 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 )
 
 // The function paged returns a test harness that simulates a terminal and uses the given pager
 // command.
 func paged(t *testing.T, pager string) *testHarness {
 	th := newTestHarness(t)
-	th.console.outTerminal = true
-	th.console.size = func() (int, int, error) { return 80, 24, nil }
-	th.console.environ = append(th.console.environ, "PATH="+os.Getenv("PATH"), "NO_COLOR=1", "PAGER="+pager)
+	th.console.OutTerminal = true
+	th.console.Size = func() (int, int, error) { return 80, 24, nil }
+	th.console.Environ = append(th.console.Environ, "PATH="+os.Getenv("PATH"), "NO_COLOR=1", "PAGER="+pager)
 	th.fleet.apply = succeed
 	return th
 }
@@ -32,8 +34,8 @@ func TestPager(t *testing.T) {
 		{name: "not asking", pager: mark, args: []string{"apply", "lab.hcl", "-yes"}},
 		{name: "not wanted", pager: mark, args: []string{"plan", "lab.hcl", "-no-pager"}},
 		{name: "json", pager: mark, args: []string{"plan", "lab.hcl", "-json"}},
-		{name: "no terminal", pager: mark, setup: func(th *testHarness) { th.console.outTerminal = false }, args: []string{"plan", "lab.hcl"}},
-		{name: "dumb terminal", pager: mark, setup: func(th *testHarness) { th.console.environ = append(th.console.environ, "TERM=dumb") }, args: []string{"plan", "lab.hcl"}},
+		{name: "no terminal", pager: mark, setup: func(th *testHarness) { th.console.OutTerminal = false }, args: []string{"plan", "lab.hcl"}},
+		{name: "dumb terminal", pager: mark, setup: func(th *testHarness) { th.console.Environ = append(th.console.Environ, "TERM=dumb") }, args: []string{"plan", "lab.hcl"}},
 		{name: "none", pager: "", args: []string{"plan", "lab.hcl"}},
 		{name: "not installed", pager: "no-such-pager", args: []string{"plan", "lab.hcl"}},
 	} {
@@ -42,7 +44,7 @@ func TestPager(t *testing.T) {
 			if s.setup != nil {
 				s.setup(th)
 			}
-			if code := th.run(s.args...); code != exitOK {
+			if code := th.run(s.args...); code != exit.OK {
 				t.Fatalf("exit code %d: %s", code, th.err.String())
 			}
 			if got := strings.Contains(th.out.String(), "paged with FRX\n"); got != s.want {
@@ -58,7 +60,7 @@ func TestPager(t *testing.T) {
 // While the pager runs, kinstall ignores Ctrl-C and leaves it to the pager. SIGTERM still
 // interrupts kinstall.
 func TestSignalsWhilePaging(t *testing.T) {
-	for sig, want := range map[os.Signal]int{os.Interrupt: exitOK, syscall.SIGTERM: exitInterrupted} {
+	for sig, want := range map[os.Signal]int{os.Interrupt: exit.OK, syscall.SIGTERM: exit.Interrupted} {
 		fifo := filepath.Join(t.TempDir(), "fifo")
 		if err := syscall.Mkfifo(fifo, 0o600); err != nil {
 			t.Fatal(err)
@@ -66,7 +68,7 @@ func TestSignalsWhilePaging(t *testing.T) {
 		th := paged(t, "cat >/dev/null; cat "+fifo)
 		th.signals = make(chan os.Signal)
 		handled := make(chan struct{}, 1)
-		th.console.handled = func() { handled <- struct{}{} }
+		th.console.Handled = func() { handled <- struct{}{} }
 		codes := make(chan int, 1)
 		go func() { codes <- th.run("plan", "lab.hcl") }()
 		held, err := os.OpenFile(fifo, os.O_WRONLY, 0) // blocks until the pager runs
@@ -75,13 +77,13 @@ func TestSignalsWhilePaging(t *testing.T) {
 		}
 		th.signals <- sig
 		<-handled
-		if want == exitInterrupted {
+		if want == exit.Interrupted {
 			if code := <-codes; code != want {
 				t.Errorf("%v: exit code %d", sig, code)
 			}
 		}
 		held.Close() // lets the pager exit
-		if want == exitOK {
+		if want == exit.OK {
 			if code := <-codes; code != want {
 				t.Errorf("%v: exit code %d: %s", sig, code, th.err.String())
 			}

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/kinstall/kinstall/cmd/internal/terminal"
 )
 
 // TestPassphrase covers the sources of a passphrase, the cases in which kinstall prompts for it,
@@ -59,7 +61,7 @@ func TestPassphrase(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Setenv("PHRASE", "correct horse")
 			isNew := tt.isNew || strings.HasPrefix(tt.name, "new")
-			a := &app{console: console{password: tt.typed, environ: os.Environ()}}
+			a := &app{Console: terminal.Console{Password: tt.typed, Environ: os.Environ()}}
 			set := flag.NewFlagSet("", flag.ContinueOnError)
 			for _, f := range secretFlags() {
 				if err := f.Apply(set); err != nil {

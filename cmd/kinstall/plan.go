@@ -5,6 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan/render"
 )
 
@@ -60,23 +61,23 @@ func (a *app) plan(c *cli.Context) error {
 			return err
 		}
 	}
-	err = a.printPlan(c, format, render.NewDocument(s.delta))
+	err = a.printPlan(c, format, render.NewDocument(s.Delta))
 	if err == nil && out != "" {
 		a.printNotice(fmt.Sprintf("Saved as %s. To view it: kinstall show %s; to apply it: kinstall apply %s", out, out, out))
 	}
 	switch {
 	case err != nil:
 		return err
-	case len(s.delta.Problems) > 0:
-		return silently(problemCode(s.delta))
-	case s.delta.Blocked():
-		return silently(exitUnreachable)
-	case len(s.delta.BlockedAddons) > 0:
-		return blockedAddons(s.delta)
-	case s.delta.HealthUnknown() && s.delta.Summary().Changes()+len(s.delta.Later) == 0:
-		return silently(exitFailure)
-	case c.Bool("detailed-exitcode") && s.delta.Summary().Changes()+len(s.delta.Later)+len(s.delta.Health) > 0:
-		return silently(exitChanges)
+	case len(s.Delta.Problems) > 0:
+		return exit.Silently(problemCode(s.Delta))
+	case s.Delta.Blocked():
+		return exit.Silently(exit.Unreachable)
+	case len(s.Delta.BlockedAddons) > 0:
+		return blockedAddons(s.Delta)
+	case s.Delta.HealthUnknown() && s.Delta.Summary().Changes()+len(s.Delta.Later) == 0:
+		return exit.Silently(exit.Failure)
+	case c.Bool("detailed-exitcode") && s.Delta.Summary().Changes()+len(s.Delta.Later)+len(s.Delta.Health) > 0:
+		return exit.Silently(exit.Changes)
 	}
 	return nil
 }

@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 )
 
 // The validate and plan commands check the API servers' policy files first. An error names the file
@@ -31,7 +33,7 @@ authorization {
 	for _, command := range [][]string{{"validate", "lab.hcl"}, {"plan", "lab.hcl"}, {"apply", "-yes", "lab.hcl"}} {
 		code, said := th.run(command...), th.err.String()
 		for _, want := range []string{"authentication.yaml:3,1:\n   3: jwts: []\n      ^^^^^^^^\n", "unknown field \"jwts\"", "policy.kubeconfig:5,3:\n  /", "/t is not on the hosts", "2 errors. Nothing was done."} {
-			if code != exitFailure || !strings.Contains(said, want) {
+			if code != exit.Failure || !strings.Contains(said, want) {
 				t.Errorf("%s: %d, without %q:\n%s", command[0], code, want, said)
 			}
 		}
@@ -39,7 +41,7 @@ authorization {
 			t.Errorf("%s: a secret is shown, or hosts were called: %v\n%s", command[0], th.fleet.calls, said)
 		}
 	}
-	if code := th.run("validate", "-json", "lab.hcl"); code != exitFailure || !strings.Contains(th.out.String(), `authentication.yaml"`) || strings.Contains(th.out.String(), "hush") {
+	if code := th.run("validate", "-json", "lab.hcl"); code != exit.Failure || !strings.Contains(th.out.String(), `authentication.yaml"`) || strings.Contains(th.out.String(), "hush") {
 		t.Errorf("as JSON: %d\n%s", code, th.out.String())
 	}
 	write(t, "authentication.yaml", "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\njwt: []\n")
@@ -59,7 +61,7 @@ func TestCharts(t *testing.T) {
 		code := th.run(command...)
 		said := strings.Join(strings.Fields(th.err.String()), " ") // line breaks depend on the length of the directory name
 		for _, want := range []string{"Chart not usable", "addon \"web\" {", "no such file", "Hint: Specify the .tgz that `helm pull` downloads"} {
-			if code != exitFailure || !strings.Contains(said, want) || len(th.fleet.calls) > 0 {
+			if code != exit.Failure || !strings.Contains(said, want) || len(th.fleet.calls) > 0 {
 				t.Errorf("%s: %d, without %q:\n%s", command[0], code, want, said)
 			}
 		}
@@ -69,10 +71,10 @@ func TestCharts(t *testing.T) {
 	}
 	write(t, "web/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0\n")
 	write(t, "web/templates/web.yaml", "apiVersion: v1\nkind: Pod\nmetadata: {name: web}\nspec: {containers: [{name: web, image: \"nginx:1.27\"}]}\n")
-	if code := th.run("validate", "lab.hcl"); code != exitOK || th.err.String() != "" {
+	if code := th.run("validate", "lab.hcl"); code != exit.OK || th.err.String() != "" {
 		t.Errorf("%d\n%s", code, th.err.String())
 	}
-	if code := th.run("bundle", "lab.hcl", "-out", "site"); code != exitOK || !strings.Contains(th.out.String(), "\n  nginx:1.27\n") {
+	if code := th.run("bundle", "lab.hcl", "-out", "site"); code != exit.OK || !strings.Contains(th.out.String(), "\n  nginx:1.27\n") {
 		t.Errorf("%d\n%s%s", code, th.out.String(), th.err.String())
 	}
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/provision/fleet"
@@ -52,9 +54,12 @@ func (a *app) reboot(c *cli.Context) error {
 	if err := a.checkRebootFlags(c, r); err != nil {
 		return err
 	}
-	r.reboot = &plan.RebootOptions{
+	options := plan.RebootOptions{
 		Hosts: r.Limit, IfRequired: c.Bool("if-required"), UpgradePackages: c.Bool("upgrade-packages"),
-		Timeout: c.Duration("reboot-timeout"), Parallelism: cmp.Or(c.Int("parallelism"), fleet.DefaultParallelism), Now: a.now(),
+		Timeout: c.Duration("reboot-timeout"), Parallelism: cmp.Or(c.Int("parallelism"), fleet.DefaultParallelism), Now: a.Now(),
+	}
+	r.adapt = func(whole *pipeline.Prepared, _ *plan.Plan) (*plan.Plan, error) {
+		return whole.Plan.Reboot(options), nil
 	}
 	description := "kinstall reboot"
 	if c.Bool("dry-run") {
@@ -65,26 +70,26 @@ func (a *app) reboot(c *cli.Context) error {
 		return err
 	}
 	defer s.close()
-	blocked := blockingError("kinstall reboot "+r.file, s.delta)
-	if blocked == nil && len(s.delta.Items) == 0 && !c.Bool("json") {
-		return a.printNoReboots(s.delta)
+	blocked := blockingError("kinstall reboot "+r.File, s.Delta)
+	if blocked == nil && len(s.Delta.Items) == 0 && !c.Bool("json") {
+		return a.printNoReboots(s.Delta)
 	}
 	if err := cmp.Or(a.showBeforeApply(c, nil, s), blocked); err != nil || c.Bool("dry-run") {
 		return err
 	}
 	if !c.Bool("yes") {
-		if err := a.confirm(c, s.delta, "\nReboot these hosts? Only 'yes' is accepted: ", "yes"); err != nil {
+		if err := a.confirm(c, s.Delta, "\nReboot these hosts? Only 'yes' is accepted: ", "yes"); err != nil {
 			return err
 		}
 	}
 	report, err := a.executePlan(c, s)
-	return a.reportResult(c, r.file, nil, s.delta, report, err)
+	return a.reportResult(c, r.File, nil, s.Delta, report, err)
 }
 
 // printNoReboots prints the result of a rolling reboot that has no host to reboot.
 func (a *app) printNoReboots(d *plan.Delta) error {
 	for _, risk := range d.Risks {
-		fmt.Fprintln(a.err, render.Clean(fmt.Sprintf("Warning: %s %s", location(risk.Host), render.WithCode(risk.Summary, risk.Code))))
+		fmt.Fprintln(a.Err, render.Clean(fmt.Sprintf("Warning: %s %s", location(risk.Host), render.WithCode(risk.Summary, risk.Code))))
 	}
 	return a.print("No host needs a reboot.\n" + skippedHostsText(d))
 }
@@ -95,10 +100,10 @@ func (a *app) checkRebootFlags(c *cli.Context, r request) error {
 	case c.Bool("yes") || c.Bool("dry-run"):
 		return nil
 	case c.Bool("json"):
-		return usageError("add -yes", "kinstall reboot: -json cannot prompt for confirmation")
+		return exit.Usage("add -yes", "kinstall reboot: -json cannot prompt for confirmation")
 	}
-	if _, missing := os.Stat(r.file); missing == nil && !a.inTerminal {
-		return usageError("add -yes to reboot without confirmation, or -dry-run to review the plan first", "kinstall reboot: there is no terminal for the confirmation prompt")
+	if _, missing := os.Stat(r.File); missing == nil && !a.InTerminal {
+		return exit.Usage("add -yes to reboot without confirmation, or -dry-run to review the plan first", "kinstall reboot: there is no terminal for the confirmation prompt")
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/provision/fleet"
 )
@@ -23,14 +24,14 @@ func TestReboot(t *testing.T) {
 		code       int
 		applies    bool
 	}{
-		{name: "reboot", args: "reboot lab.hcl", applies: true, setup: func(th *testHarness) { th.console.in, th.console.inTerminal = strings.NewReader("yes\n"), true }},
-		{name: "reboot-no-terminal", args: "reboot lab.hcl", code: exitFailure},
-		{name: "reboot-bad-timeout", args: "reboot lab.hcl -yes -reboot-timeout=-1s", code: exitFailure},
-		{name: "reboot-unreachable", args: "reboot lab.hcl -yes -limit huashan", setup: emeiIsDown, code: exitUnreachable},
+		{name: "reboot", args: "reboot lab.hcl", applies: true, setup: func(th *testHarness) { th.console.In, th.console.InTerminal = strings.NewReader("yes\n"), true }},
+		{name: "reboot-no-terminal", args: "reboot lab.hcl", code: exit.Failure},
+		{name: "reboot-bad-timeout", args: "reboot lab.hcl -yes -reboot-timeout=-1s", code: exit.Failure},
+		{name: "reboot-unreachable", args: "reboot lab.hcl -yes -limit huashan", setup: emeiIsDown, code: exit.Unreachable},
 		{name: "reboot-none-required", args: "reboot lab.hcl -yes -if-required"},
 		{name: "reboot-required", args: "reboot lab.hcl -dry-run -if-required", answers: required},
 		{name: "reboot-resumed", args: "reboot lab.hcl -yes", answers: interrupted, applies: true},
-		{name: "reboot-not-back", args: "reboot lab.hcl -yes -limit huashan,wudang", code: exitFailure, applies: true, setup: func(th *testHarness) {
+		{name: "reboot-not-back", args: "reboot lab.hcl -yes -limit huashan,wudang", code: exit.Failure, applies: true, setup: func(th *testHarness) {
 			th.fleet.apply = failFirst(&fleet.NotBackError{Host: "huashan", After: 15 * time.Minute, Last: errors.New("huashan: no route to host")})
 		}},
 		{name: "status-reboot-required", args: "status lab.hcl", answers: map[string][]string{"wudang": required["wudang"], "emei": {"record pending 2026-03-13T08:00:00Z"}}},

@@ -14,6 +14,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
 	"github.com/kinstall/kinstall/internal/keyset"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -49,12 +51,12 @@ func (a *app) recoverDirectory(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	r.lock = func() ([]byte, error) { return nil, fs.ErrNotExist } // a damaged lock file must not stop recovery
+	r.Lock = func() ([]byte, error) { return nil, fs.ErrNotExist } // a damaged lock file must not stop recovery
 	l := a.read(r)
-	if err := a.diagnose(c, l.files, l.diags); err != nil {
+	if err := a.diagnose(c, l.Files, l.Diags); err != nil {
 		return err
 	}
-	inv := l.inv
+	inv := l.Inventory
 	if len(plan.ControlPlane(inv)) == 0 {
 		return a.print("Nothing to recover: the inventory has no control-plane node and no etcd member.\n")
 	}
@@ -62,8 +64,8 @@ func (a *app) recoverDirectory(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	secret := askOnce(a.passphrase(c))
-	hosts, leave := a.connect(c, &prepared{connect: a.backend.connect(inv)}, become, nil)
+	secret := pipeline.AskOnce(a.passphrase(c))
+	hosts, leave := a.connect(c, &pipeline.Prepared{Connect: a.backend.Connect(inv)}, become, nil)
 	defer leave()
 	observed, err := a.observePKI(ctx, inv, hosts)
 	if err != nil {
@@ -74,7 +76,7 @@ func (a *app) recoverDirectory(c *cli.Context) error {
 		if plan.PKIPlan(inv, nil).CheckPKI(observed) == nil {
 			return a.print("Nothing to recover: the cluster is not installed yet.\n")
 		}
-		if err := verifyPKI(inv, secret, observed); err != nil {
+		if err := pipeline.VerifyPKI(inv, secret, observed); err != nil {
 			return err
 		}
 		return a.print(fmt.Sprintf("%s matches the cluster. The control-plane nodes have no copy of it; the next apply stores one.\n", inv.PKI.Dir))
@@ -83,7 +85,7 @@ func (a *app) recoverDirectory(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	options, err := pkiOptions(inv, secret)
+	options, err := pipeline.PKIOptions(inv, secret)
 	if err != nil {
 		return err
 	}
@@ -103,7 +105,7 @@ func (a *app) recoverDirectory(c *cli.Context) error {
 	if err := a.print(recoveredText(host, restored, recovery.Replaced)); err != nil {
 		return err
 	}
-	if err := verifyPKI(inv, secret, observed); err != nil {
+	if err := pipeline.VerifyPKI(inv, secret, observed); err != nil {
 		return err
 	}
 	return a.print(fmt.Sprintf("%s and the lock file are up to date.\n", inv.PKI.Dir))
@@ -126,7 +128,7 @@ func recoveredText(host string, restored []string, replaced string) string {
 // readPKICopy downloads and decrypts a control-plane node's copy of the pki directory. It tries the
 // given hosts in order, and skips a copy whose generation number differs from want.Generation. It
 // returns the name of the host and the files in its copy.
-func readPKICopy(ctx context.Context, hosts connectedFleet, holders []string, want keyset.Record) (string, map[string][]byte, error) {
+func readPKICopy(ctx context.Context, hosts pipeline.Fleet, holders []string, want keyset.Record) (string, map[string][]byte, error) {
 	var failures []error
 	for _, host := range holders {
 		content, key, err := hosts.ReadPKICopy(ctx, host)
@@ -143,27 +145,27 @@ func readPKICopy(ctx context.Context, hosts connectedFleet, holders []string, wa
 		}
 		failures = append(failures, fmt.Errorf("%s: %s %w", host, resource.PKICopyPath, err))
 	}
-	return "", nil, &exitError{code: exitFailure, err: errors.Join(failures...),
-		hint: "run the command again. To repair a damaged copy, run apply with an up-to-date pki/. You can also extract pki/ from a backup: kinstall restore -unpack DIR BACKUP"}
+	return "", nil, &exit.Error{Code: exit.Failure, Err: errors.Join(failures...),
+		Advice: "run the command again. To repair a damaged copy, run apply with an up-to-date pki/. You can also extract pki/ from a backup: kinstall restore -unpack DIR BACKUP"}
 }
 
 // recoverLock merges the cluster's lock file into the local lock file. It reports whether the local
 // file changed. A local file that is invalid or unreadable can't be merged, and is renamed first.
 func (a *app) recoverLock(r request, inv *inventory.Inventory, content []byte) (bool, error) {
-	r.lock = func() ([]byte, error) { return content, nil }
+	r.Lock = func() ([]byte, error) { return content, nil }
 	fromCluster := a.read(r)
-	if fromCluster.diags.HasErrors() {
-		return false, fmt.Errorf("the lock file in %s is not valid: %w", resource.PKICopyPath, fromCluster.diags)
+	if fromCluster.Diags.HasErrors() {
+		return false, fmt.Errorf("the lock file in %s is not valid: %w", resource.PKICopyPath, fromCluster.Diags)
 	}
-	r.lock = nil
+	r.Lock = nil
 	var local inventory.Lock
 	path := inventory.LockPath(inv.Path)
-	if l := a.read(r); !l.diags.HasErrors() {
-		local = *l.lock
+	if l := a.read(r); !l.Diags.HasErrors() {
+		local = *l.Lock
 	} else if err := a.moveLockAside(path); err != nil {
 		return false, err
 	}
-	merged := inventory.FormatLock(mergeLocks(inv, *fromCluster.lock, local))
+	merged := inventory.FormatLock(mergeLocks(inv, *fromCluster.Lock, local))
 	if present, err := inventory.ReadFile(path); err == nil && bytes.Equal(present, merged) {
 		return false, nil
 	}
@@ -174,7 +176,7 @@ func (a *app) recoverLock(r request, inv *inventory.Inventory, content []byte) (
 // copy of digests that the user has reviewed.
 func (a *app) moveLockAside(path string) error {
 	// The empty file reserves a unique name, so that the rename never replaces an earlier file.
-	aside, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".replaced-"+a.now().UTC().Format("20060102T150405Z")+"-")
+	aside, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".replaced-"+a.Now().UTC().Format("20060102T150405Z")+"-")
 	if err == nil {
 		aside.Close()
 		if err = os.Rename(path, aside.Name()); err != nil {
@@ -182,7 +184,7 @@ func (a *app) moveLockAside(path string) error {
 		}
 	}
 	if err != nil {
-		return usageError("fix or move the file, then run the command again", "%s is not a valid lock file, and can't be renamed: %v", path, err)
+		return exit.Usage("fix or move the file, then run the command again", "%s is not a valid lock file, and can't be renamed: %v", path, err)
 	}
 	return a.print(fmt.Sprintf("%s is not a valid lock file, and was moved to %s. Compare that file with the recovered lock file, then delete it.\n", path, filepath.Clean(aside.Name())))
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -46,16 +47,16 @@ func (th *testHarness) withCopies(lock string) {
 func TestRecoverSkipsNodesThatAreDownOrDamaged(t *testing.T) {
 	th := newTestHarness(t)
 	th.withCopies("subnets = {}\n")
-	if code := th.run("kubeconfig", "lab.hcl"); code != exitFailure || !strings.Contains(th.err.String(), "kinstall recover lab.hcl") {
+	if code := th.run("kubeconfig", "lab.hcl"); code != exit.Failure || !strings.Contains(th.err.String(), "kinstall recover lab.hcl") {
 		t.Errorf("kubeconfig without pki/: exit code %d\n%s", code, th.err.String())
 	}
 	th.fleet.pki.Hosts["shaolin"] = plan.Observation{Err: errors.New("shaolin: no route to host")}
 	damaged := th.fleet.copies["wudang"]
 	th.fleet.copies["wudang"] = [2][]byte{damaged[0][:len(damaged[0])-100], damaged[1]}
-	if code := th.run("recover", "lab.hcl"); code != exitOK || !strings.Contains(th.out.String(), "the copy on emei:\n  the etcd CA\n") || !strings.Contains(th.err.String(), "shaolin: no route") {
+	if code := th.run("recover", "lab.hcl"); code != exit.OK || !strings.Contains(th.out.String(), "the copy on emei:\n  the etcd CA\n") || !strings.Contains(th.err.String(), "shaolin: no route") {
 		t.Errorf("exit code %d\n%s%s", code, th.out.String(), th.err.String())
 	}
-	if code := th.run("recover", "lab.hcl"); code != exitOK || strings.Contains(th.out.String(), "Recovered") {
+	if code := th.run("recover", "lab.hcl"); code != exit.OK || strings.Contains(th.out.String(), "Recovered") {
 		t.Errorf("a second time: exit code %d\n%s", code, th.out.String())
 	}
 }
@@ -66,10 +67,10 @@ func TestNoControlPlaneNodeAnswers(t *testing.T) {
 	for name := range th.fleet.pki.Hosts {
 		th.fleet.pki.Hosts[name] = plan.Observation{Err: errors.New("no route to host")}
 	}
-	if code := th.run("recover", "lab.hcl"); code != exitUnreachable {
+	if code := th.run("recover", "lab.hcl"); code != exit.Unreachable {
 		t.Errorf("recover: exit code %d\n%s", code, th.err.String())
 	}
-	if code := th.run("kubeconfig", "lab.hcl"); code != exitOK || !strings.Contains(th.err.String(), "could not check whether") {
+	if code := th.run("kubeconfig", "lab.hcl"); code != exit.OK || !strings.Contains(th.err.String(), "could not check whether") {
 		t.Errorf("kubeconfig: exit code %d\n%s", code, th.err.String())
 	}
 }
@@ -87,7 +88,7 @@ func TestRecoverMergesTheLockFile(t *testing.T) {
 		code := th.run("recover", "lab.hcl")
 		content, err := os.ReadFile("lab.lock.hcl")
 		want := `subnets={"emei"="10.244.1.0/24"` + c.added + `"shaolin"="10.244.2.0/24"}`
-		if code != exitOK || err != nil || !strings.Contains(strings.Join(strings.Fields(string(content)), ""), want) {
+		if code != exit.OK || err != nil || !strings.Contains(strings.Join(strings.Fields(string(content)), ""), want) {
 			t.Errorf("%s: exit code %d, %v\n%s%s", name, code, err, content, th.err.String())
 		}
 	}
@@ -109,7 +110,7 @@ func TestRecoverKeepsAnInvalidLockFile(t *testing.T) {
 	} {
 		before, _ := filepath.Glob("lab.lock.hcl.*")
 		write(t, "lab.lock.hcl", c.local)
-		if code := th.run("recover", "lab.hcl"); code != exitOK {
+		if code := th.run("recover", "lab.hcl"); code != exit.OK {
 			t.Fatalf("%q: exit code %d\n%s", c.local, code, th.err.String())
 		}
 		after, _ := filepath.Glob("lab.lock.hcl.*")
@@ -120,5 +121,11 @@ func TestRecoverKeepsAnInvalidLockFile(t *testing.T) {
 		if added := len(after) > len(before); kept != c.kept || added != c.kept {
 			t.Errorf("%q: files before %q, after %q\n%s", c.local, before, after, th.out.String())
 		}
+	}
+}
+
+func TestRecoverKeepsGracefulShutdown(t *testing.T) {
+	if !mergeLocks(&inventory.Inventory{}, inventory.Lock{GracefulShutdown: true}, inventory.Lock{}).GracefulShutdown {
+		t.Error("recover drops graceful_shutdown from the lock file")
 	}
 }

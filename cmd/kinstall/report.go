@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/cmd/kinstall/progress"
 	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
@@ -28,21 +29,21 @@ const (
 
 // printReport prints the result of an apply: success to standard output, failure to standard error.
 func (a *app) printReport(c *cli.Context, file string, approved *approvedPlan, delta *plan.Delta, report *provision.Report) {
-	paint := painter(a.color(a.outTerminal, c.Bool("no-color")))
+	paint := painter(a.Color(a.OutTerminal, c.Bool("no-color")))
 	if report.Count(provision.Failed) == 0 && !report.Interrupted {
-		fmt.Fprintln(a.out, paint("1", reportTitle(c.Command.Name)+" complete: "+summarizeSteps(report)+"."))
-		fmt.Fprint(a.out, skippedHostsText(delta))
+		fmt.Fprintln(a.Out, paint("1", reportTitle(c.Command.Name)+" complete: "+summarizeSteps(report)+"."))
+		fmt.Fprint(a.Out, skippedHostsText(delta))
 		if delta.Plan.Inventory.Kubernetes() && c.Command.Name == "apply" && c.String("kubeconfig") == "" {
-			fmt.Fprintf(a.out, "To use the cluster: kinstall kubeconfig %s -out kubeconfig\n", file)
+			fmt.Fprintf(a.Out, "To use the cluster: kinstall kubeconfig %s -out kubeconfig\n", file)
 		}
 		return
 	}
-	if a.outTerminal {
-		fmt.Fprintln(a.out) // blank line after the live progress
+	if a.OutTerminal {
+		fmt.Fprintln(a.Out) // blank line after the live progress
 	}
-	printFailures(a.err, painter(a.color(a.errTerminal, c.Bool("no-color"))), delta.Redactor(), c.Command.Name, a.resumeCommand, report)
+	printFailures(a.Err, painter(a.Color(a.ErrTerminal, c.Bool("no-color"))), delta.Redactor(), c.Command.Name, a.resumeCommand, report)
 	if approved != nil {
-		fmt.Fprintf(a.err, "If you edit the inventory, the saved plan becomes stale. Create a new one with:\n%s\n", approved.planCommandLine())
+		fmt.Fprintf(a.Err, "If you edit the inventory, the saved plan becomes stale. Create a new one with:\n%s\n", approved.planCommandLine())
 	}
 }
 
@@ -203,16 +204,16 @@ func printFailure(w io.Writer, paint func(style, text string) string, hide func(
 			fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf("    %-13s%s", name, render.Clean(line)), " "))
 		}
 	}
-	var exit *ssh.ExitError
+	var ended *ssh.ExitError
 	var process *provision.ProcessError
 	switch {
-	case errors.As(err, &exit) && !isStale(err):
+	case errors.As(err, &ended) && !isStale(err):
 		if denied := new(*provision.DeniedError); errors.As(err, denied) {
 			field("cause", (*denied).Denial)
 		}
-		field("command", exit.Command)
-		field("exit code", fmt.Sprint(exit.ExitCode))
-		field("stderr", lastLines(hide(string(exit.Stderr)), maxStderrLines))
+		field("command", ended.Command)
+		field("exit code", fmt.Sprint(ended.ExitCode))
+		field("stderr", lastLines(hide(string(ended.Stderr)), maxStderrLines))
 	case errors.As(err, &process):
 		cause := process.Process.Name() + " " + process.Trouble
 		if process.Process.Host != r.Item.Step.Host { // the process runs on another host than the step, so print the full error
@@ -226,7 +227,7 @@ func printFailure(w io.Writer, paint func(style, text string) string, hide func(
 	case err != nil:
 		field("cause", progress.Cause(r.Item, err))
 	}
-	if hint := hintOf(r.Err); hint != "" {
+	if hint := exit.HintOf(r.Err); hint != "" {
 		field("hint", hint)
 	}
 	if len(rolledBack) > 0 {
@@ -370,13 +371,13 @@ func newReportEvent(delta *plan.Delta, report *provision.Report) reportEvent {
 			continue
 		}
 		id := r.Item.Step.ID()
-		failure := failureEvent{Host: r.Item.Step.Host, ID: r.Item.Step.Resource.ID(), Action: r.Item.Change.Action, Hint: hintOf(r.Err), Skipped: []plan.StepID{}}
+		failure := failureEvent{Host: r.Item.Step.Host, ID: r.Item.Step.Resource.ID(), Action: r.Item.Change.Action, Hint: exit.HintOf(r.Err), Skipped: []plan.StepID{}}
 		if r.Err != nil {
 			failure.Error = r.Err.Error()
 		}
-		var exit *ssh.ExitError
-		if errors.As(r.Err, &exit) {
-			failure.Command, failure.ExitCode, failure.Stderr = exit.Command, exit.ExitCode, string(exit.Stderr)
+		var ended *ssh.ExitError
+		if errors.As(r.Err, &ended) {
+			failure.Command, failure.ExitCode, failure.Stderr = ended.Command, ended.ExitCode, string(ended.Stderr)
 		}
 		var back *provision.RolledBackError
 		failure.RolledBack = errors.As(r.Err, &back)

@@ -6,8 +6,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hashicorp/hcl/v2"
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
+	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -48,38 +52,48 @@ To resume an interrupted reset, run the same command again.`,
 	}
 }
 
-// resetOptions holds the command-line options of a reset.
-type resetOptions struct {
-	hosts    []string // hosts to reset that are still in the inventory
-	whole    bool     // reset the whole cluster
-	packages bool
+// resetRequest is a request with the command-line options of a reset.
+type resetRequest struct {
+	request
+	hosts []string // hosts to reset that are still in the inventory
+	whole bool     // reset the whole cluster
 }
 
-func (r resetOptions) how() resource.Reset { return resource.Reset{Packages: r.packages} }
-
-// The split method returns the inventory of the remaining hosts, and the hosts to reset.
-func (r resetOptions) split(inv *inventory.Inventory) (remaining *inventory.Inventory, leaving []inventory.Host, err error) {
-	if len(r.hosts) == 0 {
-		return inv, nil, nil
-	}
-	for _, h := range inv.Hosts {
-		if slices.Contains(r.hosts, h.Name) {
-			leaving = append(leaving, h)
+// resetRequestOf returns a request that plans the remaining hosts, and resets the others.
+func (a *app) resetRequestOf(c *cli.Context) (resetRequest, error) {
+	ordinary, err := requestOf(c)
+	r := resetRequest{request: ordinary, hosts: list(c.StringSlice("host")), whole: !c.IsSet("host")}
+	how := resource.Reset{Packages: c.Bool("packages")}
+	var remaining *inventory.Inventory
+	var leaving []inventory.Host
+	r.check = func(inv *inventory.Inventory) (err error) {
+		if err = checkReset(c, inv, r); err != nil || r.whole {
+			return err
 		}
+		leaving = slices.DeleteFunc(slices.Clone(inv.Hosts), func(h inventory.Host) bool { return !slices.Contains(r.hosts, h.Name) })
+		if remaining, err = inv.Without(r.hosts); err != nil {
+			return exit.Usage("give that role to another host in the inventory, and apply first. Without -host, reset deletes the whole cluster and all its data", "kinstall reset: %s", err)
+		}
+		return nil
 	}
-	remaining, err = inv.Without(r.hosts)
-	if err != nil {
-		return nil, nil, usageError("give that role to another host in the inventory, and apply first. Without -host, reset deletes the whole cluster and all its data", "kinstall reset: %s", err)
+	r.compile = func(inv *inventory.Inventory, lock *inventory.Lock, secret pipeline.Passphrase) (*pipeline.Prepared, hcl.Diagnostics, error) {
+		if r.whole {
+			compiled, err := a.backend.PrepareReset(inv, how, secret)
+			return compiled, nil, err
+		}
+		return a.backend.Prepare(c.Context, remaining, lock, secret, "")
 	}
-	return remaining, leaving, nil
+	if !r.whole {
+		r.adapt = func(_ *pipeline.Prepared, p *plan.Plan) (*plan.Plan, error) { return p.Reset(leaving, how), nil }
+	}
+	return r, err
 }
 
 func (a *app) reset(c *cli.Context) error {
-	r, err := requestOf(c)
+	r, err := a.resetRequestOf(c)
 	if err != nil {
 		return err
 	}
-	r.resetOptions = resetOptions{hosts: list(c.StringSlice("host")), whole: !c.IsSet("host"), packages: c.Bool("packages")}
 	if err := a.checkResetFlags(c, r); err != nil {
 		return err
 	}
@@ -87,7 +101,7 @@ func (a *app) reset(c *cli.Context) error {
 	if c.Bool("dry-run") {
 		description = "" // a.survey locks the hosts only if it gets a description
 	}
-	s, err := a.survey(c, r, description)
+	s, err := a.survey(c, r.request, description)
 	if err != nil {
 		return err
 	}
@@ -95,45 +109,45 @@ func (a *app) reset(c *cli.Context) error {
 	if err := a.showBeforeApply(c, nil, s); err != nil {
 		return err
 	}
-	if err := blockingError("kinstall reset "+r.file, s.delta); err != nil {
+	if err := blockingError("kinstall reset "+r.File, s.Delta); err != nil {
 		return err
 	}
-	if s.delta.Summary().Changes() == 0 && !c.Bool("json") {
+	if s.Delta.Summary().Changes() == 0 && !c.Bool("json") {
 		return a.print("Nothing to reset: kinstall has nothing left on these hosts.\n")
 	}
-	if c.Bool("dry-run") || s.delta.Summary().Changes() == 0 {
+	if c.Bool("dry-run") || s.Delta.Summary().Changes() == 0 {
 		return nil
 	}
 	question, answer := "\nReset these hosts? Only 'yes' is accepted: ", "yes"
 	if r.whole {
-		answer = s.delta.Plan.Inventory.Cluster.Name
+		answer = s.Delta.Plan.Inventory.Cluster.Name
 		question = "\nAll data of this cluster will be deleted. To continue, type the cluster's name: "
 	}
-	if err := a.authorize(c, s.delta, c.Bool("yes") || c.String("confirm") != "", question, answer); err != nil {
+	if err := a.authorize(c, s.Delta, c.Bool("yes") || c.String("confirm") != "", question, answer); err != nil {
 		return err
 	}
 	report, err := a.executePlan(c, s)
-	if err := a.reportResult(c, r.file, nil, s.delta, report, err); err != nil || c.Bool("json") {
+	if err := a.reportResult(c, r.File, nil, s.Delta, report, err); err != nil || c.Bool("json") {
 		return err
 	}
 	if r.whole {
 		return a.print("The cluster's CAs (pki) and the lock file were kept next to the inventory.\n")
 	}
-	return a.print(fmt.Sprintf("Remove %s from %s, or the next apply installs it again.\n", strings.Join(r.hosts, ", "), r.file))
+	return a.print(fmt.Sprintf("Remove %s from %s, or the next apply installs it again.\n", strings.Join(r.hosts, ", "), r.File))
 }
 
 // checkResetFlags rejects an incomplete or unconfirmed command line before any host is contacted.
-func (a *app) checkResetFlags(c *cli.Context, r request) error {
+func (a *app) checkResetFlags(c *cli.Context, r resetRequest) error {
 	name := c.String("confirm")
 	switch {
 	case !r.whole && len(r.hosts) == 0:
-		return usageError("", "kinstall reset: -host requires at least one host")
+		return exit.Usage("", "kinstall reset: -host requires at least one host")
 	case !r.whole && name != "":
-		return usageError("use -yes to reset hosts without confirmation", "kinstall reset: -confirm is for a whole cluster")
+		return exit.Usage("use -yes to reset hosts without confirmation", "kinstall reset: -confirm is for a whole cluster")
 	case c.Bool("dry-run"):
 		return nil
 	case r.whole && c.Bool("yes") && name == "":
-		return usageError("run `kinstall backup` first: reset deletes all data of the cluster. Then add -confirm NAME, with the cluster's name", "kinstall reset: -yes is not enough for a whole cluster")
+		return exit.Usage("run `kinstall backup` first: reset deletes all data of the cluster. Then add -confirm NAME, with the cluster's name", "kinstall reset: -yes is not enough for a whole cluster")
 	case c.Bool("yes") || name != "":
 		return nil
 	}
@@ -142,18 +156,18 @@ func (a *app) checkResetFlags(c *cli.Context, r request) error {
 		flag = "-confirm NAME, with the cluster's name,"
 	}
 	if c.Bool("json") {
-		return usageError("add "+flag, "kinstall reset: can't prompt for confirmation with -json")
+		return exit.Usage("add "+flag, "kinstall reset: can't prompt for confirmation with -json")
 	}
-	if _, missing := os.Stat(r.file); missing == nil && !a.inTerminal {
-		return usageError("add "+flag+" to reset without a prompt, or -dry-run to preview the reset", "kinstall reset: there is no terminal for the confirmation prompt")
+	if _, missing := os.Stat(r.File); missing == nil && !a.InTerminal {
+		return exit.Usage("add "+flag+" to reset without a prompt, or -dry-run to preview the reset", "kinstall reset: there is no terminal for the confirmation prompt")
 	}
 	return nil
 }
 
 // checkReset rejects cluster and host names that do not match the inventory.
-func checkReset(c *cli.Context, inv *inventory.Inventory, r resetOptions) error {
+func checkReset(c *cli.Context, inv *inventory.Inventory, r resetRequest) error {
 	if name := c.String("confirm"); r.whole && name != "" && name != inv.Cluster.Name {
-		return usageError("", "kinstall reset: the cluster of %s is called %q, not %q", inv.Path, inv.Cluster.Name, name)
+		return exit.Usage("", "kinstall reset: the cluster of %s is called %q, not %q", inv.Path, inv.Cluster.Name, name)
 	}
 	return checkHosts(c, inv, "host", r.hosts)
 }

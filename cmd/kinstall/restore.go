@@ -11,6 +11,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
 	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/internal/keyset"
 	"github.com/kinstall/kinstall/plan"
@@ -73,32 +75,32 @@ func without(flags []cli.Flag, names ...string) []cli.Flag {
 func (a *app) restore(c *cli.Context) error {
 	args, from, undo := c.Args().Slice(), c.String("from"), c.Bool("undo")
 	if from != "" && undo {
-		return usageError("omit -from: -undo queries all members and uses the one with the latest data", "kinstall restore: -undo and -from can't be used together")
+		return exit.Usage("omit -from: -undo queries all members and uses the one with the latest data", "kinstall restore: -undo and -from can't be used together")
 	}
 	fromHosts := from != "" || undo
 	if dir := c.String("unpack"); dir != "" {
 		if len(args) != 1 || fromHosts {
-			return usageError("for example: kinstall restore -unpack DIR BACKUP", "kinstall restore: -unpack takes one backup")
+			return exit.Usage("for example: kinstall restore -unpack DIR BACKUP", "kinstall restore: -unpack takes one backup")
 		}
 		return a.unpack(c, args[0], dir)
 	}
 	if wanted := 2; len(args) != wanted && !fromHosts || len(args) != wanted-1 && fromHosts {
-		return usageError("for example: kinstall restore lab.hcl wuxia.backup. With -from HOST or -undo, omit the backup", "kinstall restore: expected an inventory and a backup")
+		return exit.Usage("for example: kinstall restore lab.hcl wuxia.backup. With -from HOST or -undo, omit the backup", "kinstall restore: expected an inventory and a backup")
 	}
 	out := c.String("out")
 	if err := checkOut(c, out); err != nil {
 		return err
 	}
-	if !c.Bool("yes") && out == "" && !a.inTerminal {
-		return usageError("add -yes to restore without confirmation, or -out FILE to review the plan first", "kinstall restore: there is no terminal for the confirmation prompt")
+	if !c.Bool("yes") && out == "" && !a.InTerminal {
+		return exit.Usage("add -yes to restore without confirmation, or -out FILE to review the plan first", "kinstall restore: there is no terminal for the confirmation prompt")
 	}
 	r, err := requestFor(c, args[0])
 	if err != nil {
 		return err
 	}
 	// Report inventory errors before prompting for a passphrase.
-	if l := a.read(r); l.diags.HasErrors() {
-		return a.diagnoseFor(c, l.files, l.diags)
+	if l := a.read(r); l.Diags.HasErrors() {
+		return a.diagnoseFor(c, l.Files, l.Diags)
 	}
 	var backup *archive.Archive
 	if fromHosts {
@@ -109,7 +111,11 @@ func (a *app) restore(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	r.restore, r.Restores = backup, backup.Path
+	r.Restores, r.snapshots = backup.Path, backup.Snapshot
+	r.adapt = func(compiled *pipeline.Prepared, p *plan.Plan) (*plan.Plan, error) {
+		snapshot, err := a.snapshotOf(c, backup, compiled.Keys)
+		return p.Restore(snapshot), err
+	}
 	description := "kinstall restore"
 	if out != "" {
 		description = "" // a.survey locks the hosts only if it gets a description
@@ -119,11 +125,11 @@ func (a *app) restore(c *cli.Context) error {
 		return err
 	}
 	defer s.close()
-	inv := s.delta.Plan.Inventory
+	inv := s.Delta.Plan.Inventory
 	if backup.Cluster != "" && backup.Cluster != inv.Cluster.Name {
-		return usageError("restore it with that cluster's inventory", "%s is a backup of the cluster %q, and %s describes %q", backup.Path, backup.Cluster, r.file, inv.Cluster.Name)
+		return exit.Usage("restore it with that cluster's inventory", "%s is a backup of the cluster %q, and %s describes %q", backup.Path, backup.Cluster, r.File, inv.Cluster.Name)
 	}
-	if err := checkCAsExist(s.delta, backup); err != nil {
+	if err := checkCAsExist(s.Delta, backup); err != nil {
 		return err
 	}
 	format, err := formatOf(c)
@@ -135,22 +141,22 @@ func (a *app) restore(c *cli.Context) error {
 			return err
 		}
 	}
-	if err := a.printPlan(c, format, render.NewDocument(s.delta)); err != nil {
+	if err := a.printPlan(c, format, render.NewDocument(s.Delta)); err != nil {
 		return err
 	}
-	if err := blockingError(fmt.Sprintf("kinstall restore %s", strings.Join(args, " ")), s.delta); err != nil {
+	if err := blockingError(fmt.Sprintf("kinstall restore %s", strings.Join(args, " ")), s.Delta); err != nil {
 		return err
 	}
-	fmt.Fprint(a.out, "\n"+a.dataLossText(inv, backup))
+	fmt.Fprint(a.Out, "\n"+a.dataLossText(inv, backup))
 	if out != "" {
 		a.printNotice(fmt.Sprintf("Saved as %s, nothing was changed. To view the plan: kinstall show %[1]s; to view a step's commands: kinstall explain %[1]s HOST/KIND:NAME", out))
 		return nil
 	}
-	if err := a.authorize(c, s.delta, c.Bool("yes"), fmt.Sprintf("\nType the cluster's name, %s, to continue: ", inv.Cluster.Name), inv.Cluster.Name); err != nil {
+	if err := a.authorize(c, s.Delta, c.Bool("yes"), fmt.Sprintf("\nType the cluster's name, %s, to continue: ", inv.Cluster.Name), inv.Cluster.Name); err != nil {
 		return err
 	}
 	report, err := a.executePlan(c, s)
-	return a.reportResult(c, r.file, nil, s.delta, report, err)
+	return a.reportResult(c, r.File, nil, s.Delta, report, err)
 }
 
 // backupOf writes a backup file from the etcd member on the given host, and opens the file for the
@@ -167,7 +173,7 @@ func (a *app) backupOf(c *cli.Context, host string) (*archive.Archive, error) {
 		whose = "The data from before the last restore"
 	}
 	a.resumeCommand = fmt.Sprintf("kinstall restore %s %s", c.Args().First(), path)
-	fmt.Fprintf(a.err, "%s is saved in %s. If the restore is interrupted, resume it with: %s\n", whose, path, a.resumeCommand)
+	fmt.Fprintf(a.Err, "%s is saved in %s. If the restore is interrupted, resume it with: %s\n", whose, path, a.resumeCommand)
 	return archive.Open(path, func() (string, error) { return secret, nil })
 }
 
@@ -176,10 +182,10 @@ func (a *app) knownArchivePassphrase(c *cli.Context) (string, error) {
 	if file := c.String("archive-passphrase-file"); file != "" {
 		return secretFrom("-archive-passphrase-file", file)
 	}
-	if a.password == nil {
-		return "", usageError("use -archive-passphrase-file FILE", "kinstall %s: the backup is encrypted with a passphrase, but there is no terminal for the prompt", c.Command.Name)
+	if a.Password == nil {
+		return "", exit.Usage("use -archive-passphrase-file FILE", "kinstall %s: the backup is encrypted with a passphrase, but there is no terminal for the prompt", c.Command.Name)
 	}
-	return a.password("Passphrase of the backup: ")
+	return a.Password("Passphrase of the backup: ")
 }
 
 // checkCAsExist refuses a restore that would create new CAs or keys. The nodes, tokens and Secrets
@@ -187,7 +193,7 @@ func (a *app) knownArchivePassphrase(c *cli.Context) (string, error) {
 func checkCAsExist(d *plan.Delta, backup *archive.Archive) error {
 	for _, item := range d.Items {
 		if ca, ok := item.Step.Resource.(resource.Authority); ok && item.Change.Action == resource.Create {
-			return usageError(fmt.Sprintf("extract the CAs from a kinstall backup: kinstall restore -unpack DIR %s", filepath.Base(backup.Path)),
+			return exit.Usage(fmt.Sprintf("extract the CAs from a kinstall backup: kinstall restore -unpack DIR %s", filepath.Base(backup.Path)),
 				"%s does not contain %s, which the cluster's data depends on", d.Plan.Inventory.PKI.Dir, keyset.Describe(ca.Name))
 		}
 	}
@@ -198,7 +204,7 @@ func checkCAsExist(d *plan.Delta, backup *archive.Archive) error {
 func (a *app) dataLossText(inv *inventory.Inventory, backup *archive.Archive) string {
 	age := "The backup's age is unknown."
 	if !backup.Taken.IsZero() {
-		age = fmt.Sprintf("It was taken %s ago.", formatAge(a.now().Sub(backup.Taken)))
+		age = fmt.Sprintf("It was taken %s ago.", formatAge(a.Now().Sub(backup.Taken)))
 	}
 	var members []string
 	for _, h := range inv.With(inventory.RoleEtcd) {
@@ -215,7 +221,7 @@ func (a *app) unpack(c *cli.Context, path, dir string) error {
 		return err
 	}
 	if err := os.Mkdir(dir, 0o700); errors.Is(err, os.ErrExist) {
-		return usageError("choose another directory", "%s already exists and was not overwritten", dir)
+		return exit.Usage("choose another directory", "%s already exists and was not overwritten", dir)
 	} else if err != nil {
 		return err
 	}
@@ -228,7 +234,7 @@ func (a *app) unpack(c *cli.Context, path, dir string) error {
 // snapshotOf reads a backup and returns the information that is needed to plan its restore, such as
 // its digest, size and etcd revision.
 func (a *app) snapshotOf(c *cli.Context, b *archive.Archive, keys archive.Keys) (resource.Snapshot, error) {
-	defer a.status("Checking the backup …")()
+	defer a.Status("Checking the backup …")()
 	contents, err := b.Contents(keys)
 	s := resource.Snapshot{SHA256: b.SHA256, Size: b.Size, Revision: b.Revision, Seen: b.Seen, Path: b.Path, Contents: contents, AllowOtherCluster: c.Bool("allow-other-cluster")}
 	if !b.Taken.IsZero() {

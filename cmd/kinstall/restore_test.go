@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/provision"
 	"github.com/kinstall/kinstall/provision/archive"
@@ -24,7 +25,7 @@ func backedUpLab(t *testing.T) *testHarness {
 		t.Fatal(err)
 	}
 	write(t, "authorities/ca.key", "the key of everything")
-	if code := th.run("backup", "lab.hcl", "-no-encryption", "-out", "lab.backup"); code != exitOK {
+	if code := th.run("backup", "lab.hcl", "-no-encryption", "-out", "lab.backup"); code != exit.OK {
 		t.Fatal(th.err.String())
 	}
 	th.fleet.calls = nil
@@ -45,11 +46,11 @@ func TestRestoreAsksForTheName(t *testing.T) {
 		return succeed(ctx, d, notify)
 	}
 	answer("yes\n")(th)
-	if code := th.run("restore", "lab.hcl", "lab.backup"); code != exitFailure || applied != 0 || !strings.Contains(th.err.String(), "not confirmed, nothing was changed") {
+	if code := th.run("restore", "lab.hcl", "lab.backup"); code != exit.Failure || applied != 0 || !strings.Contains(th.err.String(), "not confirmed, nothing was changed") {
 		t.Errorf("exit code %d after yes: %s", code, th.err.String())
 	}
 	answer("wuxia\n")(th)
-	if code := th.run("restore", "lab.hcl", "lab.backup"); code != exitOK || applied != 1 {
+	if code := th.run("restore", "lab.hcl", "lab.backup"); code != exit.OK || applied != 1 {
 		t.Errorf("exit code %d: %s", code, th.err.String())
 	}
 	for _, want := range []string{"All data of the cluster wuxia will be replaced with lab.backup. It was taken 0 seconds ago.", "etcd will stop on shaolin, wudang, emei"} {
@@ -68,7 +69,7 @@ func TestRestoreUndo(t *testing.T) {
 		return &provision.Report{Interrupted: true}, provision.ErrInterrupted
 	}
 	answer("wuxia\n")(th)
-	if code := th.run("restore", "lab.hcl", "-undo", "-no-encryption"); code != exitInterrupted {
+	if code := th.run("restore", "lab.hcl", "-undo", "-no-encryption"); code != exit.Interrupted {
 		t.Fatalf("exit code %d: %s", code, th.err.String())
 	}
 	if diff := cmp.Diff([]string{"snapshot before", "close"}, th.fleet.calls[:2]); diff != "" {
@@ -91,7 +92,7 @@ func TestRestoreUndo(t *testing.T) {
 	if err := os.Remove(made); err != nil {
 		t.Fatal(err)
 	}
-	if code := th.run("restore", "lab.hcl", "-undo", "-no-encryption", "-yes"); code != exitFailure || !strings.Contains(th.err.String(), "has data from before a restore") {
+	if code := th.run("restore", "lab.hcl", "-undo", "-no-encryption", "-yes"); code != exit.Failure || !strings.Contains(th.err.String(), "has data from before a restore") {
 		t.Errorf("exit code %d: %s", code, th.err.String())
 	}
 }
@@ -100,7 +101,7 @@ func TestRestoreUndo(t *testing.T) {
 // and apply rejects the file.
 func TestRestorePlan(t *testing.T) {
 	th := backedUpLab(t)
-	if code := th.run("restore", "lab.hcl", "lab.backup", "-out", "restore.plan"); code != exitOK {
+	if code := th.run("restore", "lab.hcl", "lab.backup", "-out", "restore.plan"); code != exit.OK {
 		t.Fatalf("exit code %d: %s", code, th.err.String())
 	}
 	if diff := cmp.Diff([]string{"observe shaolin,wudang,emei,huashan", "close"}, th.fleet.calls); diff != "" {
@@ -109,14 +110,14 @@ func TestRestorePlan(t *testing.T) {
 	if want := "All data of the cluster wuxia will be replaced with lab.backup."; !strings.Contains(th.out.String(), want) {
 		t.Errorf("it does not say %q: %s", want, th.out.String())
 	}
-	if code := th.run("explain", "restore.plan", "emei/unit:kinstall.service"); code != exitOK || !strings.Contains(th.out.String(), "systemctl") {
+	if code := th.run("explain", "restore.plan", "emei/unit:kinstall.service"); code != exit.OK || !strings.Contains(th.out.String(), "systemctl") {
 		t.Errorf("exit code %d: %s%s", code, th.out.String(), th.err.String())
 	}
 	th.fleet.calls = nil
-	if code := th.run("apply", "restore.plan"); code != exitFailure || len(th.fleet.calls) > 0 || !strings.Contains(th.err.String(), "restore.plan is a restore plan") {
+	if code := th.run("apply", "restore.plan"); code != exit.Failure || len(th.fleet.calls) > 0 || !strings.Contains(th.err.String(), "restore.plan is a restore plan") {
 		t.Errorf("exit code %d after %v: %s", code, th.fleet.calls, th.err.String())
 	}
-	if code := th.run("restore", "lab.hcl", "lab.backup", "-out", "lab.hcl"); code != exitFailure || !strings.Contains(th.err.String(), "so it was not overwritten") {
+	if code := th.run("restore", "lab.hcl", "lab.backup", "-out", "lab.hcl"); code != exit.Failure || !strings.Contains(th.err.String(), "so it was not overwritten") {
 		t.Errorf("exit code %d over the inventory: %s", code, th.err.String())
 	}
 }
@@ -144,7 +145,7 @@ func TestRestoreRefuses(t *testing.T) {
 		{[]string{"lab.hcl", "lab.hcl"}, "lab.hcl is neither a backup nor an etcd snapshot"},
 		{[]string{"other.hcl", "lab.backup"}, `lab.backup is a backup of the cluster "wuxia", and other.hcl describes "other"`},
 	} {
-		if code := th.run(append([]string{"restore", "-yes"}, test.args...)...); code != exitFailure || !strings.Contains(th.err.String(), test.says) {
+		if code := th.run(append([]string{"restore", "-yes"}, test.args...)...); code != exit.Failure || !strings.Contains(th.err.String(), test.says) {
 			t.Errorf("%v: exit code %d, %s", test.args, code, th.err.String())
 		}
 	}
@@ -152,7 +153,7 @@ func TestRestoreRefuses(t *testing.T) {
 
 func TestRestoreUnpacks(t *testing.T) {
 	th := backedUpLab(t)
-	if code := th.run("restore", "-unpack", "restored", "lab.backup"); code != exitOK {
+	if code := th.run("restore", "-unpack", "restored", "lab.backup"); code != exit.OK {
 		t.Fatal(th.err.String())
 	}
 	for path, want := range map[string]string{"authorities/ca.key": "the key of everything", "lab.hcl": `cluster "wuxia"`} {
@@ -160,7 +161,7 @@ func TestRestoreUnpacks(t *testing.T) {
 			t.Errorf("%s: %v, %s", path, err, content)
 		}
 	}
-	if code := th.run("restore", "-unpack", "restored", "lab.backup"); code != exitFailure {
+	if code := th.run("restore", "-unpack", "restored", "lab.backup"); code != exit.Failure {
 		t.Error("it writes into a directory that is there")
 	}
 }

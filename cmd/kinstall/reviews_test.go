@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"sigs.k8s.io/yaml"
+
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 )
 
 // TestReviews runs the kinstall commands of the workflows in docs/ci, job by job, with a fake
@@ -43,9 +45,9 @@ func TestReviews(t *testing.T) {
 				}
 				for _, command := range commands {
 					command, _, _ = strings.Cut(command, " >")
-					want := exitOK
+					want := exit.OK
 					if strings.Contains(command, "-detailed-exitcode") { // the plan has changes, because a file is missing on a fake host
-						want = exitChanges
+						want = exit.Changes
 					}
 					if code := th.run(strings.Fields(command)...); code != want {
 						t.Errorf("%s: kinstall %s: exit code %d\n%s", name, command, code, th.err.String())

@@ -5,10 +5,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hashicorp/hcl/v2"
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
 	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
@@ -54,13 +58,13 @@ var stages = map[resource.Stage]string{
 func (a *app) rotate(c *cli.Context) error {
 	args := c.Args().Slice()
 	if len(args) != 2 {
-		return usageError("for example: kinstall rotate lab.hcl kubernetes", "kinstall rotate: expected an inventory and the name of a CA")
+		return exit.Usage("for example: kinstall rotate lab.hcl kubernetes", "kinstall rotate: expected an inventory and the name of a CA")
 	}
 	if names := plan.AuthorityNames(); !slices.Contains(names, args[1]) {
-		return usageError(suggestionOr("use one of "+strings.Join(names, ", "), args[1], names), "kinstall rotate: unknown CA %q", args[1])
+		return exit.Usage(suggestionOr("use one of "+strings.Join(names, ", "), args[1], names), "kinstall rotate: unknown CA %q", args[1])
 	}
-	if !c.Bool("yes") && !c.Bool("dry-run") && !a.inTerminal {
-		return usageError("add -yes to rotate without confirmation", "kinstall rotate: there is no terminal for the confirmation prompt")
+	if !c.Bool("yes") && !c.Bool("dry-run") && !a.InTerminal {
+		return exit.Usage("add -yes to rotate without confirmation", "kinstall rotate: there is no terminal for the confirmation prompt")
 	}
 	r, err := requestFor(c, args[0])
 	if err != nil {
@@ -70,21 +74,25 @@ func (a *app) rotate(c *cli.Context) error {
 	if c.Bool("dry-run") {
 		description = "" // a.survey locks the hosts only if it gets a description
 	}
-	r.rotate = args[1]
+	ca, advance := args[1], ""
+	r.compile = func(inv *inventory.Inventory, lock *inventory.Lock, secret pipeline.Passphrase) (*pipeline.Prepared, hcl.Diagnostics, error) {
+		return a.backend.Prepare(c.Context, inv, lock, secret, advance)
+	}
+	r.adapt = func(_ *pipeline.Prepared, p *plan.Plan) (*plan.Plan, error) { return p.Rotate(ca), nil }
 	for done := false; !done; {
 		// First plan without advancing the rotation. Plan the next stage only if that plan is
 		// empty, which means that all hosts have completed the previous stage.
-		r.advance = false
+		advance = ""
 		s, err := a.survey(c, r, description)
-		if err == nil && isConverged(s.delta) {
+		if err == nil && isConverged(s.Delta) {
 			s.close()
-			r.advance = true
+			advance = ca
 			s, err = a.survey(c, r, description)
 		}
 		if err != nil {
 			return err
 		}
-		done, err = a.rotateStage(c, r, s)
+		done, err = a.rotateStage(c, r, ca, s)
 		s.close()
 		if err != nil || c.Bool("dry-run") {
 			return err
@@ -118,9 +126,9 @@ var followUps = map[string]string{
 // rotateStage shows and applies one plan of a CA rotation. The plan is either the next stage, or
 // the pending changes that the hosts need before that stage. rotateStage reports whether it applied
 // the last stage.
-func (a *app) rotateStage(c *cli.Context, r request, s *survey) (last bool, err error) {
+func (a *app) rotateStage(c *cli.Context, r request, ca string, s *survey) (last bool, err error) {
 	stage, text := resource.Stage(""), "The hosts need the following changes before the next stage."
-	for _, item := range s.delta.Items {
+	for _, item := range s.Delta.Items {
 		if of, ok := item.Step.Resource.(resource.Authority); ok && of.Stage != "" {
 			stage, text = of.Stage, fmt.Sprintf(stages[of.Stage], describeCA(of.Name))
 		}
@@ -132,17 +140,17 @@ func (a *app) rotateStage(c *cli.Context, r request, s *survey) (last bool, err 
 	if err := a.print("\n" + text + "\n\n"); err != nil {
 		return false, err
 	}
-	if err := a.printPlan(c, format, render.NewDocument(s.delta)); err != nil {
+	if err := a.printPlan(c, format, render.NewDocument(s.Delta)); err != nil {
 		return false, err
 	}
-	if n := len(s.delta.Unreachable); n > 0 {
-		return false, &exitError{code: exitUnreachable, err: fmt.Errorf("%s unreachable, nothing was changed", isOrAre(n, "host")),
-			hint: "a host that misses a stage can no longer communicate with the cluster: start the host, or remove it from the inventory and apply; then run this command again"}
+	if n := len(s.Delta.Unreachable); n > 0 {
+		return false, &exit.Error{Code: exit.Unreachable, Err: fmt.Errorf("%s unreachable, nothing was changed", isOrAre(n, "host")),
+			Advice: "a host that misses a stage can no longer communicate with the cluster: start the host, or remove it from the inventory and apply; then run this command again"}
 	}
-	if err := blockingError("", s.delta); err != nil {
+	if err := blockingError("", s.Delta); err != nil {
 		return false, err
 	}
-	outdated, err := s.fleet.Outdated(c.Context, r.rotate, stage)
+	outdated, err := s.Fleet.Outdated(c.Context, ca, stage)
 	if err != nil {
 		return false, err
 	}
@@ -150,18 +158,18 @@ func (a *app) rotateStage(c *cli.Context, r request, s *survey) (last bool, err 
 		return false, err
 	}
 	if n := len(outdated.Workloads) + len(outdated.Pods); n > 0 && c.Bool("keep-pods") {
-		return false, usageError("restart them, then run this command again", "%s would lose access to the API, nothing was changed", english.Count(n, "workload"))
+		return false, exit.Usage("restart them, then run this command again", "%s would lose access to the API, nothing was changed", english.Count(n, "workload"))
 	}
-	if err := a.authorize(c, s.delta, c.Bool("yes"), "\nApply these changes? Only 'yes' is accepted: ", "yes"); err != nil {
+	if err := a.authorize(c, s.Delta, c.Bool("yes"), "\nApply these changes? Only 'yes' is accepted: ", "yes"); err != nil {
 		return false, err
 	}
 	if len(outdated.Workloads) > 0 {
-		if err := s.fleet.Restart(c.Context, outdated.Workloads, a.printNotice); err != nil {
+		if err := s.Fleet.Restart(c.Context, outdated.Workloads, a.printNotice); err != nil {
 			return false, err
 		}
 	}
 	report, err := a.executePlan(c, s)
-	return stage == resource.StageForget, a.reportResult(c, r.file, nil, s.delta, report, err)
+	return stage == resource.StageForget, a.reportResult(c, r.File, nil, s.Delta, report, err)
 }
 
 // outdatedText lists the workloads and pods that may trust only the old CA or key.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision"
@@ -30,7 +31,7 @@ func rotation(th *testHarness) {
 func TestRotate(t *testing.T) {
 	th := newTestHarness(t)
 	rotation(th)
-	if code := th.run("rotate", "lab.hcl", "kubernetes", "-yes"); code != exitOK {
+	if code := th.run("rotate", "lab.hcl", "kubernetes", "-yes"); code != exit.OK {
 		t.Fatalf("exit code %d\n%s%s", code, th.out.String(), th.err.String())
 	}
 	var calls []string
@@ -63,13 +64,13 @@ func TestRotateStops(t *testing.T) {
 		code  int
 		want  string
 	}{
-		{"no CA", nil, []string{"lab.hcl"}, exitFailure, "expected an inventory and the name of a CA"},
-		{"a misspelled CA", nil, []string{"lab.hcl", "kubernets", "-yes"}, exitFailure, "did you mean kubernetes?"},
-		{"no terminal", nil, []string{"lab.hcl", "etcd"}, exitFailure, "add -yes"},
-		{"a dry run", noChanges, []string{"lab.hcl", "etcd", "-dry-run"}, exitOK, "Stage 1 of 3"},
-		{"not confirmed", func(th *testHarness) { noChanges(th); answer("no\n")(th) }, []string{"lab.hcl", "etcd"}, exitFailure, "nothing was changed"},
-		{"a host that is down", emeiIsDown, []string{"lab.hcl", "etcd", "-yes"}, exitUnreachable, "a host that misses a stage"},
-		{"with -keep-pods", func(th *testHarness) { noChanges(th); th.stage = resource.StageSign }, []string{"lab.hcl", "kubernetes", "-yes", "-keep-pods"}, exitFailure, "restart them, then run this command again"},
+		{"no CA", nil, []string{"lab.hcl"}, exit.Failure, "expected an inventory and the name of a CA"},
+		{"a misspelled CA", nil, []string{"lab.hcl", "kubernets", "-yes"}, exit.Failure, "did you mean kubernetes?"},
+		{"no terminal", nil, []string{"lab.hcl", "etcd"}, exit.Failure, "add -yes"},
+		{"a dry run", noChanges, []string{"lab.hcl", "etcd", "-dry-run"}, exit.OK, "Stage 1 of 3"},
+		{"not confirmed", func(th *testHarness) { noChanges(th); answer("no\n")(th) }, []string{"lab.hcl", "etcd"}, exit.Failure, "nothing was changed"},
+		{"a host that is down", emeiIsDown, []string{"lab.hcl", "etcd", "-yes"}, exit.Unreachable, "a host that misses a stage"},
+		{"with -keep-pods", func(th *testHarness) { noChanges(th); th.stage = resource.StageSign }, []string{"lab.hcl", "kubernetes", "-yes", "-keep-pods"}, exit.Failure, "restart them, then run this command again"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			th := newTestHarness(t)

@@ -9,16 +9,13 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/kinstall/kinstall/plan"
-	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/cmd/internal/exit"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
 	"github.com/kinstall/kinstall/plan/render"
-	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/plan/saved"
 	"github.com/kinstall/kinstall/provision/localfile"
 )
@@ -26,58 +23,12 @@ import (
 // maxSavedPlan is the size limit of a saved plan in bytes, enough for several thousand hosts.
 const maxSavedPlan = 1 << 30
 
-// nameFrom returns the name under which a saved plan lists an input file. For a file inside dir,
-// the name is relative to dir, so that the plan can also be applied from a checkout in another
-// location.
-func nameFrom(dir, path string) string {
-	if _, remote := inventory.ParseRemote(path); remote {
-		return path
-	}
-	from, _ := filepath.Abs(dir)
-	to, _ := filepath.Abs(path)
-	if name, err := filepath.Rel(from, to); err == nil && filepath.IsLocal(name) {
-		return name
-	}
-	return path
-}
-
-// The variables function combines the variable values from the command line and the environment
-// into one input of a saved plan. The saved plan stores only a digest of this input, because the
-// values may be secret.
-func variables(r request, environ []string) []saved.Source {
-	lines := []string{"variables"}
-	for name, value := range r.vars {
-		lines = append(lines, fmt.Sprintf("%q = %q", name, value))
-	}
-	for _, entry := range environ {
-		if strings.HasPrefix(entry, inventory.EnvironmentPrefix) {
-			lines = append(lines, fmt.Sprintf("%q", entry))
-		}
-	}
-	slices.Sort(lines[1:])
-	return []saved.Source{{Name: "what -var or the environment says of variables", Content: []byte(strings.Join(lines, "\n"))}}
-}
-
-// sourcesOf returns a plan's inputs other than the inventory files: the local files that the
-// inventory references, and the CAs.
-func sourcesOf(inv *inventory.Inventory, pkiStore plan.Authorities, files map[string][]byte) []saved.Source {
-	var sources []saved.Source
-	for path, content := range files {
-		sources = append(sources, saved.Source{Name: nameFrom(filepath.Dir(inv.Path), path), Content: content})
-	}
-	for _, name := range plan.AuthorityNames() {
-		content := slices.Concat(pkiStore.Certificate(name), pkiStore.Chain(name), []byte(pkiStore.SHA256(name, resource.PartPublicKey)))
-		sources = append(sources, saved.Source{Name: "authority " + name, Content: content})
-	}
-	return sources
-}
-
 // checkOut validates the -out flag. It returns an error if the file exists and is not a saved plan,
 // so that no other file is overwritten.
 func checkOut(c *cli.Context, path string) error {
 	if path == "" {
 		if c.IsSet("out") {
-			return usageError("", "kinstall %s: -out requires a file name", c.Command.Name)
+			return exit.Usage("", "kinstall %s: -out requires a file name", c.Command.Name)
 		}
 		return nil
 	}
@@ -86,7 +37,7 @@ func checkOut(c *cli.Context, path string) error {
 	}
 	content, err := readSavedPlan(path)
 	if err == nil && content == nil {
-		return usageError("choose another file name", "%s exists and is not a saved plan, so it was not overwritten", path)
+		return exit.Usage("choose another file name", "%s exists and is not a saved plan, so it was not overwritten", path)
 	}
 	return err
 }
@@ -117,11 +68,11 @@ func readSavedPlan(path string) ([]byte, error) {
 func (a *app) savePlan(path string, r request, s *survey) error {
 	salt := make([]byte, 16)
 	_, _ = rand.Read(salt) // never fails
-	p, err := saved.New(buildVersion(), r.file, r.Options, s.sources, s.delta, salt)
+	p, err := saved.New(buildVersion(), r.File, r.Options, s.sources, s.Delta, salt)
 	if err != nil {
 		return err
 	}
-	p.Scripts = scriptsOf(s.delta, "")
+	p.Scripts = scriptsOf(s.Delta, "")
 	content, err := p.Encode()
 	if err != nil {
 		return err
@@ -151,14 +102,14 @@ func openPlan(c *cli.Context) (*approvedPlan, error) {
 	}
 	p, err := saved.Decode(content)
 	if err != nil {
-		return nil, &exitError{code: exitFailure, hint: hintOf(err), err: fmt.Errorf("%s is a saved plan that can't be used: %w", path, err)}
+		return nil, &exit.Error{Code: exit.Failure, Advice: exit.HintOf(err), Err: fmt.Errorf("%s is a saved plan that can't be used: %w", path, err)}
 	}
 	if p.Options.Restores != "" && c.Command.Name == "apply" {
-		return nil, usageError(fmt.Sprintf("to run the restore: kinstall restore %s %s", p.Inventory, p.Options.Restores), "%s is a restore plan, which apply can't run", path)
+		return nil, exit.Usage(fmt.Sprintf("to run the restore: kinstall restore %s %s", p.Inventory, p.Options.Restores), "%s is a restore plan, which apply can't run", path)
 	}
 	for _, flag := range []string{"limit", "forget", "reset", "skip-unreachable", "var-file"} {
 		if c.IsSet(flag) {
-			return nil, usageError("create a new plan with that flag", "kinstall %s: %s is a saved plan: -%s can only be set when the plan is created", c.Command.Name, path, flag)
+			return nil, exit.Usage("create a new plan with that flag", "kinstall %s: %s is a saved plan: -%s can only be set when the plan is created", c.Command.Name, path, flag)
 		}
 	}
 	return &approvedPlan{path, p}, nil
@@ -168,7 +119,7 @@ func openPlan(c *cli.Context) (*approvedPlan, error) {
 // created. A saved plan does not store the values of -var and -bundle. They are copied from the
 // argument, which describes the current command line.
 func (p *approvedPlan) request(given request) request {
-	return request{file: p.Inventory, vars: given.vars, source: given.source, Options: p.Options}
+	return request{Request: pipeline.Request{File: p.Inventory, Vars: given.Vars, Source: given.Source, Options: p.Options}}
 }
 
 // planCommandLine returns the command line that recreates the plan with the same options.
@@ -196,7 +147,7 @@ func (p *approvedPlan) planCommandLine() string {
 // still valid, it prints a summary of the remaining changes. Otherwise it prints the differences
 // and returns an error.
 func (a *app) checkSavedPlan(c *cli.Context, approved *approvedPlan, s *survey, doc render.Document) error {
-	comparison, err := approved.Compare(buildVersion(), s.sources, s.delta)
+	comparison, err := approved.Compare(buildVersion(), s.sources, s.Delta)
 	if err != nil {
 		return err
 	}
@@ -217,8 +168,8 @@ func (a *app) checkSavedPlan(c *cli.Context, approved *approvedPlan, s *survey, 
 	} else {
 		a.printNotice(differencesText(comparison))
 	}
-	return &exitError{code: exitStale, err: fmt.Errorf("%s is stale: an input or a host has changed since it was saved; nothing was changed", approved.path),
-		hint: approved.planCommandLine()}
+	return &exit.Error{Code: exit.Stale, Err: fmt.Errorf("%s is stale: an input or a host has changed since it was saved; nothing was changed", approved.path),
+		Advice: approved.planCommandLine()}
 }
 
 // maxListedDifferences is the maximum number of differing changes that are listed.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/saved"
 )
@@ -35,48 +36,48 @@ func TestSavedPlans(t *testing.T) {
 		{name: "saved-show-addresses", args: []string{"show", "lab.plan", "-show-addresses"}, calls: []string{}},
 		{name: "saved-graph", args: []string{"graph", "lab.plan"}, calls: []string{}},
 		{name: "saved-graph-mermaid", args: []string{"graph", "lab.plan", "-format", "mermaid", "-limit", "emei"}, calls: []string{}},
-		{name: "saved-graph-format", args: []string{"graph", "lab.plan", "-format", "svg"}, code: exitFailure, calls: []string{}},
-		{name: "saved-graph-limit", args: []string{"graph", "lab.plan", "-limit", "nobody"}, code: exitFailure, calls: []string{}},
-		{name: "saved-graph-inventory", args: []string{"graph", "lab.hcl"}, code: exitFailure, calls: []string{}},
+		{name: "saved-graph-format", args: []string{"graph", "lab.plan", "-format", "svg"}, code: exit.Failure, calls: []string{}},
+		{name: "saved-graph-limit", args: []string{"graph", "lab.plan", "-limit", "nobody"}, code: exit.Failure, calls: []string{}},
+		{name: "saved-graph-inventory", args: []string{"graph", "lab.hcl"}, code: exit.Failure, calls: []string{}},
 		{name: "saved-explain", args: []string{"explain", "lab.plan", "emei/file:/etc/kinstall.conf"}, calls: []string{}},
 		{name: "saved-explain-unit", args: []string{"explain", "lab.plan", "emei", "unit", "kinstall.service", "-verbose"}, calls: []string{}},
 		{name: "saved-explain-json", args: []string{"explain", "lab.plan", "emei/file:/etc/kinstall.conf", "-json"}, calls: []string{}},
 		{name: "saved-explain-older", moved: withoutScripts, args: []string{"explain", "lab.plan", "emei/unit:kinstall.service"}, calls: []string{}},
-		{name: "saved-explain-misspelt", args: []string{"explain", "lab.plan", "emei/unit:kinstal.service"}, code: exitFailure, calls: []string{}},
-		{name: "saved-explain-unchanged", args: []string{"explain", "lab.plan", "huashan/file:/etc/kinstall.conf"}, code: exitFailure, calls: []string{}},
-		{name: "saved-explain-which", args: []string{"explain", "lab.plan"}, code: exitFailure, calls: []string{}},
+		{name: "saved-explain-misspelt", args: []string{"explain", "lab.plan", "emei/unit:kinstal.service"}, code: exit.Failure, calls: []string{}},
+		{name: "saved-explain-unchanged", args: []string{"explain", "lab.plan", "huashan/file:/etc/kinstall.conf"}, code: exit.Failure, calls: []string{}},
+		{name: "saved-explain-which", args: []string{"explain", "lab.plan"}, code: exit.Failure, calls: []string{}},
 		{name: "saved-completion", args: []string{"explain", "lab.plan", completionFlag}, calls: []string{}},
 		{name: "saved-explain-inventory", args: []string{"explain", "lab.hcl", "emei/file:/etc/kinstall.conf"}, calls: []string{observed, "close"}},
-		{name: "saved-show-inventory", args: []string{"show", "lab.hcl"}, code: exitFailure, calls: []string{}},
-		{name: "saved-show-absent", args: []string{"show", "no.plan"}, code: exitFailure, calls: []string{}},
-		{name: "saved-show-which", args: []string{"show"}, code: exitFailure, calls: []string{}},
-		{name: "saved-plan-of-plan", args: []string{"plan", "lab.plan"}, code: exitFailure, calls: []string{}},
-		{name: "saved-over-inventory", args: []string{"plan", "lab.hcl", "-out", "lab.hcl"}, code: exitFailure, calls: []string{}},
+		{name: "saved-show-inventory", args: []string{"show", "lab.hcl"}, code: exit.Failure, calls: []string{}},
+		{name: "saved-show-absent", args: []string{"show", "no.plan"}, code: exit.Failure, calls: []string{}},
+		{name: "saved-show-which", args: []string{"show"}, code: exit.Failure, calls: []string{}},
+		{name: "saved-plan-of-plan", args: []string{"plan", "lab.plan"}, code: exit.Failure, calls: []string{}},
+		{name: "saved-over-inventory", args: []string{"plan", "lab.hcl", "-out", "lab.hcl"}, code: exit.Failure, calls: []string{}},
 		{name: "saved-over-plan", args: []string{"plan", "lab.hcl", "-out", "lab.plan"}, calls: []string{observed, "close"}},
 		{name: "saved-limit", plan: []string{"plan", "lab.hcl", "-out", "lab.plan", "-limit", "emei"},
 			calls: []string{"lock emei for kinstall apply", "observe emei", "apply", "release", "close"}},
-		{name: "saved-limit-again", args: []string{"apply", "lab.plan", "-limit", "emei"}, code: exitFailure, calls: []string{}},
+		{name: "saved-limit-again", args: []string{"apply", "lab.plan", "-limit", "emei"}, code: exit.Failure, calls: []string{}},
 		{name: "saved-done", moved: noChanges, calls: applied},
-		{name: "saved-inventory-changed", moved: func(th *testHarness) { write(th.t, "lab.hcl", labInventory+"\n# a word more\n") }, code: exitStale, calls: nothing},
+		{name: "saved-inventory-changed", moved: func(th *testHarness) { write(th.t, "lab.hcl", labInventory+"\n# a word more\n") }, code: exit.Stale, calls: nothing},
 		{name: "saved-inventory-gone", moved: func(th *testHarness) {
 			if err := os.Remove("lab.hcl"); err != nil {
 				th.t.Error(err)
 			}
-		}, code: exitFailure, calls: []string{}},
+		}, code: exit.Failure, calls: []string{}},
 		{name: "saved-variable-changed", moved: func(th *testHarness) {
-			th.console.environ = append(th.console.environ, "KINSTALL_VAR_version=1.36.2")
-		}, code: exitStale, calls: nothing},
-		{name: "saved-host-moved", moved: func(th *testHarness) { th.fleet.observe = overwritten(th, "huashan") }, code: exitStale, calls: nothing},
+			th.console.Environ = append(th.console.Environ, "KINSTALL_VAR_version=1.36.2")
+		}, code: exit.Stale, calls: nothing},
+		{name: "saved-host-moved", moved: func(th *testHarness) { th.fleet.observe = overwritten(th, "huashan") }, code: exit.Stale, calls: nothing},
 		{name: "saved-host-moved-json", moved: func(th *testHarness) { th.fleet.observe = overwritten(th, "huashan") },
-			args: []string{"apply", "lab.plan", "-yes", "-json"}, code: exitStale, calls: nothing},
-		{name: "saved-other-change", moved: func(th *testHarness) { th.fleet.observe = overwritten(th, "emei") }, code: exitStale, calls: nothing},
-		{name: "saved-failed", moved: func(th *testHarness) { th.fleet.apply = failFirst(exitFailed("write file")) }, code: exitFailure, calls: applied},
-		{name: "saved-unreachable", moved: emeiIsDown, code: exitUnreachable, calls: nothing},
-		{name: "saved-format", moved: func(th *testHarness) { edit(th.t, "lab.plan", `"kinstall_plan": 1,`, `"kinstall_plan": 2,`) }, code: exitFailure, calls: []string{}},
+			args: []string{"apply", "lab.plan", "-yes", "-json"}, code: exit.Stale, calls: nothing},
+		{name: "saved-other-change", moved: func(th *testHarness) { th.fleet.observe = overwritten(th, "emei") }, code: exit.Stale, calls: nothing},
+		{name: "saved-failed", moved: func(th *testHarness) { th.fleet.apply = failFirst(exitFailed("write file")) }, code: exit.Failure, calls: applied},
+		{name: "saved-unreachable", moved: emeiIsDown, code: exit.Unreachable, calls: nothing},
+		{name: "saved-format", moved: func(th *testHarness) { edit(th.t, "lab.plan", `"kinstall_plan": 1,`, `"kinstall_plan": 2,`) }, code: exit.Failure, calls: []string{}},
 		{name: "saved-version", moved: func(th *testHarness) {
 			edit(th.t, "lab.plan", `"version": "development version"`, `"version": "0.1.0"`)
-		}, code: exitStale, calls: nothing},
-		{name: "saved-garbage", moved: func(th *testHarness) { edit(th.t, "lab.plan", `"salt"`, `"pepper"`) }, code: exitFailure, calls: []string{}},
+		}, code: exit.Stale, calls: nothing},
+		{name: "saved-garbage", moved: func(th *testHarness) { edit(th.t, "lab.plan", `"salt"`, `"pepper"`) }, code: exit.Failure, calls: []string{}},
 		{name: "saved-hostile", moved: func(th *testHarness) { edit(th.t, "lab.plan", `"emei"`, `"emei\u001b[2J"`) },
 			args: []string{"show", "lab.plan"}, calls: []string{}},
 	} {
@@ -86,7 +87,7 @@ func TestSavedPlans(t *testing.T) {
 			if s.plan == nil {
 				s.plan = []string{"plan", "lab.hcl", "-out", "lab.plan"}
 			}
-			if code := th.run(s.plan...); code != exitOK {
+			if code := th.run(s.plan...); code != exit.OK {
 				t.Fatalf("exit code %d: %s", code, th.err.String())
 			}
 			if s.moved != nil {
@@ -130,7 +131,7 @@ func withoutScripts(th *testHarness) {
 func TestSavedPlanMatchesPrintedPlan(t *testing.T) {
 	th := newTestHarness(t)
 	for _, flags := range [][]string{nil, {"-json"}, {"-verbose"}} {
-		if code := th.run(append([]string{"plan", "lab.hcl", "-out", "lab.plan"}, flags...)...); code != exitOK {
+		if code := th.run(append([]string{"plan", "lab.hcl", "-out", "lab.plan"}, flags...)...); code != exit.OK {
 			t.Fatalf("exit code %d: %s", code, th.err.String())
 		}
 		printed := th.out.String()
@@ -141,7 +142,7 @@ func TestSavedPlanMatchesPrintedPlan(t *testing.T) {
 		if info.Mode() != 0o600 {
 			t.Errorf("mode %v", info.Mode())
 		}
-		if code := th.run(append([]string{"show", "lab.plan"}, flags...)...); code != exitOK {
+		if code := th.run(append([]string{"show", "lab.plan"}, flags...)...); code != exit.OK {
 			t.Fatalf("exit code %d: %s", code, th.err.String())
 		}
 		if diff := cmp.Diff(printed, th.out.String()); diff != "" {
@@ -156,7 +157,7 @@ func TestSavedPlanKeepsNoVariables(t *testing.T) {
 	th := newTestHarness(t)
 	th.fleet.apply = succeed
 	write(t, "lab.hcl", labInventory+"\nvariable \"password\" {\n  type = string\n}\n")
-	if code := th.run("plan", "lab.hcl", "-var", "password=open sesame", "-out", "lab.plan"); code != exitOK {
+	if code := th.run("plan", "lab.hcl", "-var", "password=open sesame", "-out", "lab.plan"); code != exit.OK {
 		t.Fatalf("exit code %d: %s", code, th.err.String())
 	}
 	content, err := os.ReadFile("lab.plan")
@@ -166,7 +167,7 @@ func TestSavedPlanKeepsNoVariables(t *testing.T) {
 	if strings.Contains(string(content), "sesame") {
 		t.Error("the value is in the file")
 	}
-	for value, want := range map[string]int{"open sesame": exitOK, "open barley": exitStale} {
+	for value, want := range map[string]int{"open sesame": exit.OK, "open barley": exit.Stale} {
 		if code := th.run("apply", "lab.plan", "-var", "password="+value); code != want {
 			t.Errorf("%s: exit code %d, want %d: %s", value, code, want, th.err.String())
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
@@ -56,7 +57,7 @@ func TestNoCanaryInAnyOutput(t *testing.T) {
 		}
 
 		write(t, "lab.hcl", labInventory+fmt.Sprintf("etcd {\n  args = { %q = %q, v = [] }\n}\n", source.Name(), source.Value()))
-		if code := th.run("validate", "lab.hcl"); code != exitFailure || redact.HasCanary(th.err.String()) {
+		if code := th.run("validate", "lab.hcl"); code != exit.Failure || redact.HasCanary(th.err.String()) {
 			t.Fatalf("seed %d: exit code %d:\n%s", seed, code, th.err.String())
 		}
 	}

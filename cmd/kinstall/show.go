@@ -5,6 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan/saved"
 )
 
@@ -46,18 +47,18 @@ func (a *app) show(c *cli.Context) error {
 func planOf(c *cli.Context) (saved.Plan, error) {
 	path := c.Args().First()
 	if c.NArg() != 1 || path == "" {
-		return saved.Plan{}, usageError(fmt.Sprintf("for example: kinstall %s lab.plan", c.Command.Name), "kinstall %s: expected one saved plan", c.Command.Name)
+		return saved.Plan{}, exit.Usage(fmt.Sprintf("for example: kinstall %s lab.plan", c.Command.Name), "kinstall %s: expected one saved plan", c.Command.Name)
 	}
 	content, err := readSavedPlan(path)
 	if err != nil {
 		return saved.Plan{}, err
 	}
 	if content == nil {
-		return saved.Plan{}, usageError(fmt.Sprintf("to save the plan of an inventory, run: kinstall plan %s -out FILE", path), "%s is not a saved plan", path)
+		return saved.Plan{}, exit.Usage(fmt.Sprintf("to save the plan of an inventory, run: kinstall plan %s -out FILE", path), "%s is not a saved plan", path)
 	}
 	p, err := saved.Decode(content)
 	if err != nil {
-		return saved.Plan{}, &exitError{code: exitFailure, hint: hintOf(err), err: fmt.Errorf("%s can't be shown: %w", path, err)}
+		return saved.Plan{}, &exit.Error{Code: exit.Failure, Advice: exit.HintOf(err), Err: fmt.Errorf("%s can't be shown: %w", path, err)}
 	}
 	return p, nil
 }

@@ -7,6 +7,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
+	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/status"
 )
@@ -49,13 +52,14 @@ func (a *app) runStatus(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	r.adapt = func(_ *pipeline.Prepared, p *plan.Plan) (*plan.Plan, error) { return p.CheckReboots(), nil }
 	s, err := a.survey(c, r, "")
 	if err != nil {
 		return err
 	}
 	defer s.close()
 	for {
-		doc := status.New(s.delta, s.fleet.Look(ctx, s.delta, status.Checks(s.delta)))
+		doc := status.New(s.Delta, s.Fleet.Look(ctx, s.Delta, status.Checks(s.Delta)))
 		if ctx.Err() != nil {
 			return ctx.Err() // the last checks were canceled
 		}
@@ -66,11 +70,11 @@ func (a *app) runStatus(c *cli.Context) error {
 			return statusCode(doc)
 		}
 		select {
-		case <-a.after(watchInterval):
+		case <-a.After(watchInterval):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if err := s.refresh(ctx); err != nil {
+		if err := s.Refresh(ctx); err != nil {
 			return err
 		}
 	}
@@ -79,9 +83,9 @@ func (a *app) runStatus(c *cli.Context) error {
 func statusCode(doc status.Document) error {
 	switch {
 	case doc.Unreachable():
-		return silently(exitUnreachable)
+		return exit.Silently(exit.Unreachable)
 	case !doc.Well:
-		return silently(exitFailure)
+		return exit.Silently(exit.Failure)
 	}
 	return nil
 }
@@ -100,17 +104,17 @@ func (a *app) printStatus(c *cli.Context, doc status.Document) error {
 			return err
 		}
 	} else {
-		if watch && a.outTerminal && a.getenv("TERM") != "dumb" {
+		if watch && a.OutTerminal && a.Getenv("TERM") != "dumb" {
 			page.WriteString("\x1b[H\x1b[2J")
 		}
-		width, _ := a.dimensions()
-		if err := render.Status(&page, doc, render.Options{Color: a.color(a.outTerminal, c.Bool("no-color")), Width: width}); err != nil {
+		width, _ := a.Dimensions()
+		if err := render.Status(&page, doc, render.Options{Color: a.Color(a.OutTerminal, c.Bool("no-color")), Width: width}); err != nil {
 			return err
 		}
 		if watch {
 			page.WriteByte('\n')
 		}
 	}
-	_, err := a.out.Write(page.Bytes())
+	_, err := a.Out.Write(page.Bytes())
 	return err
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/status"
@@ -40,7 +41,7 @@ func TestStatusWatches(t *testing.T) {
 	th := newTestHarness(t)
 	healthyCluster(th)
 	rounds := 0
-	th.console.after = func(time.Duration) <-chan time.Time {
+	th.console.After = func(time.Duration) <-chan time.Time {
 		if rounds++; rounds == 3 {
 			th.signals <- syscall.SIGINT
 			return nil
@@ -49,7 +50,7 @@ func TestStatusWatches(t *testing.T) {
 		later <- time.Time{}
 		return later
 	}
-	if code := th.run("status", "lab.hcl", "-watch", "-json"); code != exitInterrupted {
+	if code := th.run("status", "lab.hcl", "-watch", "-json"); code != exit.Interrupted {
 		t.Errorf("exit code %d: %s", code, th.err.String())
 	}
 	lines := strings.Split(strings.TrimSpace(th.out.String()), "\n")

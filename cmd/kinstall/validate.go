@@ -5,6 +5,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/kinstall/kinstall/cmd/internal/exit"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
 	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
@@ -38,31 +40,31 @@ docs/reference/inventory.md describes every block and attribute.`,
 
 func (a *app) validate(c *cli.Context) error {
 	if c.Bool("json") && c.Bool("resolved") {
-		return usageError("", "kinstall validate: -json and -resolved can't be used together")
+		return exit.Usage("", "kinstall validate: -json and -resolved can't be used together")
 	}
 	r, err := requestOf(c)
 	if err != nil {
 		return err
 	}
-	r.availability = true
+	r.Availability = true
 	l := a.read(r)
-	inv, diags := l.inv, l.diags
+	inv, diags := l.Inventory, l.Diags
 	if inv != nil {
-		diags = append(diags, a.backend.check(c.Context, inv, l.files)...)
+		diags = append(diags, a.backend.Check(c.Context, inv, l.Files)...)
 		if !diags.HasErrors() {
-			diags = append(diags, renderCharts(c.Context, inv)...)
+			diags = append(diags, pipeline.RenderCharts(c.Context, inv)...)
 		}
 	}
 	if c.Bool("json") {
-		if err := inventory.WriteDiagnosticsJSON(a.out, diags); err != nil {
+		if err := inventory.WriteDiagnosticsJSON(a.Out, diags); err != nil {
 			return err
 		}
 		if diags.HasErrors() {
-			return silently(exitFailure)
+			return exit.Silently(exit.Failure)
 		}
 		return nil
 	}
-	if err := a.diagnose(c, l.files, diags); err != nil {
+	if err := a.diagnose(c, l.Files, diags); err != nil {
 		return err
 	}
 	if c.Bool("resolved") {

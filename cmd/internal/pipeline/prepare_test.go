@@ -1,4 +1,4 @@
-package main
+package pipeline
 
 import (
 	"testing"
@@ -26,8 +26,5 @@ func TestOnlyNewClustersGetNewDefaults(t *testing.T) {
 		if got := isNewCluster(inv, []byte(tt.lock), tt.keys); got != tt.want {
 			t.Errorf("%s: new = %t", tt.name, got)
 		}
-	}
-	if !mergeLocks(inv, inventory.Lock{GracefulShutdown: true}, inventory.Lock{}).GracefulShutdown {
-		t.Error("recover drops graceful_shutdown from the lock file")
 	}
 }
