@@ -107,7 +107,7 @@ type RebootOptions = reboot.Options
 // the plan covers all hosts that serve the API, because the health checks need them.
 func (p *Plan) Reboot(o RebootOptions) *Plan {
 	planner := reboot.Planner{Options: o}
-	other := p.Limit(planner.Covered(p.Inventory)).CheckReboots().with(planner)
+	other := p.Limit(planner.Covered(p.Inventory)).CheckReboots().with(takeover.Afterwards{Planner: planner, Command: "a rolling reboot"})
 	other.inputs.Fingerprints = nil
 	return other
 }
@@ -121,7 +121,8 @@ func (p *Plan) CheckReboots() *Plan {
 
 // Reboots reports whether the plan is a rolling reboot.
 func (p *Plan) Reboots() bool {
-	_, is := p.command.(reboot.Planner)
+	wrapped, _ := p.command.(takeover.Afterwards)
+	_, is := wrapped.Planner.(reboot.Planner)
 	return is
 }
 

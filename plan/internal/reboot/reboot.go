@@ -12,7 +12,6 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/apply"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/preflight"
-	"github.com/kinstall/kinstall/plan/internal/takeover"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -121,10 +120,6 @@ type run struct {
 // Diff returns one item for each host to reboot.
 func (r Planner) Diff(v model.View) *apply.Delta {
 	d := &run{&apply.Delta{View: model.View{Plan: v.Plan, Observed: v.Observed, Unreachable: v.Unreachable}}, r.Options}
-	if len(takeover.Of(v.Plan).Pending(v.Observed)) > 0 {
-		d.Problems = []model.Problem{{Code: "takeover-incomplete", Host: model.Cluster, Summary: "a rolling reboot is not possible before the takeover from kubeadm is complete", Hint: "run `kinstall apply` first"}}
-		return d.Delta
-	}
 	d.Problems = d.TooFew()
 	hosts, began := d.skipRebooted(d.candidates())
 	d.addReboots(d.batches(hosts), began)

@@ -56,6 +56,22 @@ func (t Planner) Diff(v model.View) *apply.Delta {
 	return d
 }
 
+// Afterwards refuses the command of another planner until the takeover is complete.
+type Afterwards struct {
+	apply.Planner
+	Command string // such as "a rolling reboot"
+}
+
+// Diff returns only a problem while kubeadm still runs a service.
+func (a Afterwards) Diff(v model.View) *apply.Delta {
+	if len(Of(v.Plan).Pending(v.Observed)) == 0 {
+		return a.Planner.Diff(v)
+	}
+	d := &apply.Delta{View: model.View{Plan: v.Plan, Observed: v.Observed, Unreachable: v.Unreachable}}
+	d.Problems = []model.Problem{{Code: "takeover-incomplete", Host: model.Cluster, Summary: a.Command + " is not possible before the takeover from kubeadm is complete", Hint: "run `kinstall apply` first"}}
+	return d
+}
+
 // takingOver returns the planner of the takeover. It updates the services in another order than an
 // apply, so no service may claim a shared CA file. It needs etcd's tools for the first snapshot.
 func (c Cluster) takingOver(observed model.Observed) apply.Ordinary {
