@@ -22,7 +22,7 @@ func TestEveryInventoryKindHasATableRow(t *testing.T) {
 	}
 	for _, r := range component.RuntimeKinds() {
 		runtimes = append(runtimes, r.Kind)
-		if r.Add == nil || r.Unit == "" || r.CRIUnit == "" || r.CRISocket == "" || r.Forward == "" {
+		if r.Add == nil || r.Releases == nil || len(r.Storage) == 0 || slices.Contains([]string{r.Unit, r.CRIUnit, r.CRISocket, r.Config, r.Data, r.Forward}, "") {
 			t.Errorf("runtime %s is described in part: %+v", r.Kind, r)
 		}
 	}

@@ -11,6 +11,40 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
+func dockerKind() RuntimeKind {
+	const data = "/var/lib/docker"
+	return RuntimeKind{
+		Kind: inventory.RuntimeDocker, Add: (*Compiler).docker, Releases: dockerReleases,
+		Unit: layout.DockerUnit, CRIUnit: layout.CRIDockerdUnit, CRISocket: layout.CRIDockerdSocket,
+		Config: layout.DockerConfig, Data: data, Forward: dockerUserChain, Bridge: resource.DockerBridge,
+		Storage: []StorageSetting{{Keys: [][]string{{"data-root"}}, Default: data}, {Keys: [][]string{{"storage-driver"}}, Default: "overlay2"}},
+	}
+}
+
+// dockerReleases omits Docker itself if it comes from a package.
+func dockerReleases(inv *inventory.Inventory, architecture string) (releases []Release) {
+	rt := inv.Runtime
+	if rt.Version != "" {
+		// Docker publishes no checksums for these archives
+		// (https://docs.docker.com/engine/install/binaries/).
+		machine := map[string]string{inventory.ArchitectureAMD64: "x86_64", inventory.ArchitectureARM64: "aarch64"}[architecture]
+		releases = append(releases, Release{
+			Name: layout.ReleaseDocker, Version: rt.Version,
+			Location: "download.docker.com/linux/static/stable/" + machine + "/docker-" + rt.Version + ".tgz",
+			Members: members("docker/", "/usr/local/bin/",
+				"containerd", "containerd-shim-runc-v2", "ctr", "docker", "docker-init", "docker-proxy", "dockerd", "runc"),
+		})
+	}
+	if len(inv.Nodes()) > 0 {
+		releases = append(releases, Release{
+			Name: layout.ReleaseCRIDockerd, Version: rt.CRIDockerdVersion,
+			Location: github("Mirantis/cri-dockerd", rt.CRIDockerdVersion) + "cri-dockerd-" + rt.CRIDockerdVersion + "." + architecture + ".tgz",
+			Members:  members("cri-dockerd/", "/usr/local/bin/", "cri-dockerd"),
+		})
+	}
+	return releases
+}
+
 // dockerReloadable lists the daemon.json settings that dockerd reloads on SIGHUP
 // (https://docs.docker.com/reference/cli/dockerd/#configuration-reload-behavior). Changing any
 // other setting restarts the daemon. That restart leaves containers running, unless the setting is

@@ -10,6 +10,7 @@ import (
 // component ignore the host's HTTP proxy settings.
 func (c *Compiler) noProxyDropIn(h inventory.Host) []model.StepID {
 	var added []model.StepID
+	runtime := RuntimeOf(c.Inventory)
 	for _, program := range []struct {
 		unit string
 		on   Condition
@@ -18,7 +19,9 @@ func (c *Compiler) noProxyDropIn(h inventory.Host) []model.StepID {
 		{layout.KubeletUnit, OnNodes},
 		{layout.KubeProxyUnit, OnProxied},
 		{layout.FlannelUnit, OnFlannelEtcd},
-		{layout.CRIDockerdUnit, func(inv *inventory.Inventory, h inventory.Host) bool { return h.IsNode() && OnDocker(inv, h) }},
+		{runtime.CRIUnit, func(_ *inventory.Inventory, h inventory.Host) bool {
+			return h.IsNode() && runtime.CRIUnit != runtime.Unit
+		}},
 	} {
 		if program.on(c.Inventory, h) {
 			f := c.dropIn(h.Name, program.unit, layout.DirectDropIn, "direct.conf", nil)

@@ -2,6 +2,7 @@ package component
 
 import (
 	"maps"
+	"path"
 	"slices"
 	"strings"
 
@@ -70,7 +71,7 @@ func (c *Compiler) prepare(h inventory.Host) {
 		}
 	}
 
-	for _, d := range directories() {
+	for _, d := range directories(inv) {
 		if d.on(inv, h) {
 			c.directory(h.Name, d.path, d.mode)
 		}
@@ -218,10 +219,10 @@ type directory struct {
 	on   Condition
 }
 
-// The directories function lists the directories that several components share, or that a component
+// directories lists the directories that several components share, or that a component
 // does not create itself. Parents come first. kinstall creates the directories early, so that no
 // component creates them with another mode.
-func directories() []directory {
+func directories(inv *inventory.Inventory) []directory {
 	return []directory{
 		{"/etc/kubernetes", 0o755, hasPKI},
 		{layout.PKIDir, 0o755, hasPKI},
@@ -229,8 +230,7 @@ func directories() []directory {
 		{layout.ManifestDirectory, 0o755, OnControlPlane},
 		{layout.APIServerDirectory, 0o700, OnControlPlane},
 		{"/etc/etcd", 0o755, OnEtcd},
-		{"/etc/containerd", 0o755, OnContainerd},
-		{"/etc/docker", 0o755, OnDocker},
+		{path.Dir(RuntimeOf(inv).Config), 0o755, OnContainers},
 		{"/root/.docker", 0o700, onDockerAlone},
 		{"/opt/cni", 0o755, OnCNI},
 		{"/opt/cni/bin", 0o755, OnCNI},
@@ -291,9 +291,9 @@ func onDockerAlone(inv *inventory.Inventory, h inventory.Host) bool {
 		slices.ContainsFunc(h.Runtime.Registries, func(r *inventory.Registry) bool { return r.PasswordFile != "" })
 }
 
-// OnCNI matches hosts whose containers get their network from CNI plugins and not from Docker.
+// OnCNI matches hosts whose containers get their network from CNI plugins and not from the runtime.
 func OnCNI(inv *inventory.Inventory, h inventory.Host) bool {
-	return h.IsNode() || OnContainerd(inv, h)
+	return h.IsNode() || h.RunsContainers() && RuntimeOf(inv).Bridge == ""
 }
 
 // OnBridged matches hosts whose containers have a subnet of the pod network.

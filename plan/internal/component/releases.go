@@ -147,45 +147,15 @@ func releasesFor(inv *inventory.Inventory, architecture string) []Release {
 	return releases
 }
 
-// runtimeReleases returns the container runtime's releases. Docker may come from a package instead.
+// runtimeReleases returns the releases of the container runtime and the CNI plugins.
 func runtimeReleases(inv *inventory.Inventory, architecture string) []Release {
 	rt := inv.Runtime
 	var releases []Release
 	on := func(condition Condition) bool {
 		return slices.ContainsFunc(inv.Hosts, func(h inventory.Host) bool { return condition(inv, h) })
 	}
-	if on(OnContainerd) {
-		containerd := github("containerd/containerd", rt.Version) + "containerd-" + rt.Version + "-linux-" + architecture + ".tar.gz"
-		runc := github("opencontainers/runc", rt.RuncVersion)
-		releases = append(releases,
-			Release{
-				Name: layout.ReleaseContainerd, Version: rt.Version, Location: containerd,
-				Checksum: Checksum{containerd + ".sha256sum", ChecksumList},
-				Members:  members("bin/", "/usr/local/bin/", "containerd", "containerd-shim-runc-v2", "ctr"),
-			},
-			Release{
-				Name: layout.ReleaseRunc, Version: rt.RuncVersion, Location: runc + "runc." + architecture,
-				Checksum: Checksum{runc + "runc.sha256sum", ChecksumList},
-				Members:  []resource.Member{{To: "/usr/local/sbin/runc", Mode: 0o755}},
-			})
-	}
-	if on(OnDocker) && rt.Version != "" {
-		// Docker publishes no checksums for these archives
-		// (https://docs.docker.com/engine/install/binaries/).
-		machine := map[string]string{inventory.ArchitectureAMD64: "x86_64", inventory.ArchitectureARM64: "aarch64"}[architecture]
-		releases = append(releases, Release{
-			Name: layout.ReleaseDocker, Version: rt.Version,
-			Location: "download.docker.com/linux/static/stable/" + machine + "/docker-" + rt.Version + ".tgz",
-			Members: members("docker/", "/usr/local/bin/",
-				"containerd", "containerd-shim-runc-v2", "ctr", "docker", "docker-init", "docker-proxy", "dockerd", "runc"),
-		})
-	}
-	if rt.Kind == inventory.RuntimeDocker && on(OnNodes) {
-		releases = append(releases, Release{
-			Name: layout.ReleaseCRIDockerd, Version: rt.CRIDockerdVersion,
-			Location: github("Mirantis/cri-dockerd", rt.CRIDockerdVersion) + "cri-dockerd-" + rt.CRIDockerdVersion + "." + architecture + ".tgz",
-			Members:  members("cri-dockerd/", "/usr/local/bin/", "cri-dockerd"),
-		})
+	if on(OnContainers) {
+		releases = RuntimeOf(inv).Releases(inv, architecture)
 	}
 	if on(OnCNI) {
 		cni := github("containernetworking/plugins", rt.CNIVersion) + "cni-plugins-linux-" + architecture + "-v" + rt.CNIVersion + ".tgz"

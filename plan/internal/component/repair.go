@@ -47,8 +47,8 @@ func podInterfaces(inv *inventory.Inventory, h inventory.Host) []string {
 		return nil
 	}
 	names := []string{layout.PodBridge, "veth*"}
-	if OnDocker(inv, h) {
-		names = append(names, resource.DockerBridge)
+	if bridge := RuntimeOf(inv).Bridge; bridge != "" {
+		names = append(names, bridge)
 	}
 	switch n := inv.Network; {
 	case n.Kind == inventory.NetworkFlannel && n.Backend == inventory.FlannelVXLAN:

@@ -15,27 +15,37 @@ type RuntimeKind struct {
 	Kind string
 	// Add adds the runtime to a host, and returns the step after which it is ready.
 	Add func(*Compiler, inventory.Host) model.StepID
+	// Releases returns the files that the runtime is installed from.
+	Releases func(_ *inventory.Inventory, architecture string) []Release
 	// Unit is the runtime's own unit. CRIUnit and CRISocket provide the CRI endpoint for kubelets.
 	Unit, CRIUnit, CRISocket string
+	// Config is the configuration file, in TOML or JSON as its extension says.
+	Config string
+	// Storage lists the settings in Config that can't change while the runtime has containers.
+	Storage []StorageSetting
 	// Data is where the runtime keeps images and containers.
 	Data string
 	// Forward is the chain of the filter table in which pod traffic is accepted.
 	Forward string
+	// Bridge is the runtime's own bridge for containers that are not pods. It is "" if they use CNI.
+	Bridge string
+	// ChecksLayers is true if the health check can find the runtime's deleted image layers.
+	ChecksLayers bool
+}
+
+// StorageSetting is a setting in a runtime's configuration file.
+type StorageSetting struct {
+	Keys    [][]string // the paths under which it may be set, the current one first
+	Default string
 }
 
 // RuntimeKinds describes each type of container runtime in inventory.RuntimeKinds.
-func RuntimeKinds() []RuntimeKind {
-	return []RuntimeKind{
-		{
-			Kind: inventory.RuntimeContainerd, Add: (*Compiler).containerd, Unit: layout.ContainerdUnit,
-			CRIUnit: layout.ContainerdUnit, CRISocket: "/run/containerd/containerd.sock", Data: "/var/lib/containerd", Forward: "FORWARD",
-		},
-		{
-			Kind: inventory.RuntimeDocker, Add: (*Compiler).docker, Unit: layout.DockerUnit,
-			CRIUnit: layout.CRIDockerdUnit, CRISocket: layout.CRIDockerdSocket, Data: "/var/lib/docker", Forward: dockerUserChain,
-		},
-	}
-}
+func RuntimeKinds() []RuntimeKind { return runtimeKinds }
+
+var runtimeKinds []RuntimeKind
+
+// A variable's initializer can't refer to the compiler, which reads the variable.
+func init() { runtimeKinds = []RuntimeKind{containerdKind(), dockerKind()} }
 
 // RuntimeOf returns the description of an inventory's container runtime.
 func RuntimeOf(inv *inventory.Inventory) RuntimeKind {
@@ -65,88 +75,6 @@ func (c *Compiler) runtime(h inventory.Host) {
 		}
 		c.registryCredentials(h, "/var/lib/kubelet/config.json")
 	}
-}
-
-func (c *Compiler) containerd(h inventory.Host) model.StepID {
-	inputs := c.containerdInputs(h)
-	after := [][]model.StepID{model.InputSteps(h.Name, inputs), model.IDOf(h.Name, resource.Module{Name: "overlay"})}
-	if OnBridgedCNI(c.Inventory, h) {
-		// Otherwise containerd would create the directory itself, with a different mode.
-		after = append(after, model.IDOf(h.Name, resource.Directory{Path: "/etc/cni/net.d"}))
-	}
-	rollout := c.runtimeRollout(h, layout.ContainerdUnit, resource.Check{Kind: resource.CheckContainerd, Host: h.Name, Text: "containerd answers"})
-	return c.addService(h.Name, resource.Unit{Name: layout.ContainerdUnit, Inputs: inputs}, rollout, after...)
-}
-
-// containerdInputs adds all of containerd's files. It returns the files that restart containerd
-// when they change.
-func (c *Compiler) containerdInputs(h inventory.Host) []resource.Input {
-	rt := h.Runtime
-	config := c.Templates.Render("etc/containerd/config.toml", map[string]any{
-		"RegistryConfig": len(rt.Registries) > 0,
-		"SandboxImage":   rt.SandboxImage,
-		"SystemdCgroup":  rt.CgroupDriver != inventory.CgroupFS,
-	})
-	inputs := []resource.Input{
-		c.artifact(h, layout.ReleaseContainerd),
-		c.artifact(h, layout.ReleaseRunc),
-		c.shared(h.Name, c.containerdConfig(config, rt.Settings)),
-		// The template needs to know whether the host is a node. Without a kubelet to set their OOM
-		// scores, containers would inherit containerd's score.
-		c.unitFile(h.Name, layout.ContainerdUnit, map[string]any{"Node": h.IsNode()}),
-	}
-	inputs = append(inputs, c.proxy(h, layout.ContainerdUnit)...)
-	// CNI plugins are executed for each pod, so changing them needs no restart.
-	c.artifact(h, layout.ReleaseCNI)
-	for _, registry := range rt.Registries {
-		c.containerdRegistry(h, registry)
-	}
-	return inputs
-}
-
-// containerdConfig returns config.toml with the user's settings. The file imports the drop-ins,
-// unless the settings have their own list of imports. The import must be in the file: containerd
-// 2.2 and later print it as a default, but follow only the imports that a file lists.
-func (c *Compiler) containerdConfig(rendered []byte, settings map[string]any) resource.File {
-	f := NewFile(layout.ContainerdConfig, c.merged(rendered, settings, MergedTOML))
-	if _, listed := settings["imports"]; !listed {
-		optional := &resource.OptionalImport{DropIns: layout.ContainerdDropIns, Without: f.Content, WithoutSHA256: f.SHA256}
-		settings = inventory.Merged(settings, map[string]any{"imports": []any{optional.DropIns.Pattern()}})
-		f = NewFile(layout.ContainerdConfig, c.merged(rendered, settings, MergedTOML))
-		f.Import = optional
-	}
-	f.Format = resource.FormatTOML
-	return f
-}
-
-// containerdRegistry configures the mirrors and CA of a registry. containerd rereads these files at
-// every pull. See https://github.com/containerd/containerd/blob/main/docs/hosts.md
-func (c *Compiler) containerdRegistry(h inventory.Host, r *inventory.Registry) {
-	if len(r.Mirrors) == 0 && r.CAFile == "" {
-		return // the registry has only credentials, and the kubelet passes those to containerd
-	}
-	dir := layout.ContainerdRegistries + "/" + r.Name
-	caFile := ""
-	if r.CAFile != "" {
-		caFile = dir + "/ca.crt"
-		c.content(h.Name, caFile, c.operatorFile(r.CAFile))
-	}
-	type mirror struct {
-		URL          string
-		OverridePath bool // the URL includes the API path, so containerd must not append /v2
-	}
-	var mirrors []mirror
-	for _, m := range r.Mirrors {
-		_, rest, _ := strings.Cut(m, "://")
-		mirrors = append(mirrors, mirror{m, strings.Contains(strings.TrimRight(rest, "/"), "/")})
-	}
-	server := r.Name
-	if r.Name == inventory.DockerHub {
-		server = "registry-1.docker.io" // Docker Hub's actual server
-	}
-	c.content(h.Name, dir+"/hosts.toml", c.Templates.Render("etc/containerd/certs.d/hosts.toml", map[string]any{
-		"Authority": caFile, "Mirrors": mirrors, "Server": "https://" + server,
-	}))
 }
 
 // The method proxy adds the drop-ins that set the HTTP proxy through which a runtime reaches

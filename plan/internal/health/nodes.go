@@ -41,7 +41,7 @@ func NodeQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 		return nil
 	}
 	queries := []fact.Query{{Kind: fact.KindCondition, Name: PodViewToolsQuery, Script: missingToolsScript}}
-	if inv.Runtime.Kind == inventory.RuntimeContainerd {
+	if component.RuntimeOf(inv).ChecksLayers {
 		queries = append(queries, fact.Query{Kind: fact.KindCondition, Name: LayersQuery, Script: missingLayersScript})
 	}
 	return queries

@@ -250,8 +250,8 @@ func checkAddresses(p *model.Index, host inventory.Host, o model.Observation) []
 	var problems []model.Problem
 	devices := map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(o.Facts.Host.Interfaces)) {
-		if name == resource.DockerBridge && component.OnDocker(p.Inventory, host) {
-			devices[name] = true // ignore docker0, because the apply recreates it
+		if host.RunsContainers() && name == component.RuntimeOf(p.Inventory).Bridge {
+			devices[name] = true // ignore the runtime's bridge, because the apply recreates it
 			continue
 		}
 		for _, text := range o.Facts.Host.Interfaces[name] {

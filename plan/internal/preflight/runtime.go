@@ -26,10 +26,19 @@ func CheckRuntime(inv *inventory.Inventory, host inventory.Host, o model.Observa
 				Hint: "set the previous runtime again; all hosts use the same runtime, so another runtime needs a new cluster"}}
 		}
 	}
-	if inv.Runtime.Kind == inventory.RuntimeDocker {
-		return checkDockerSource(inv.Runtime, host, o)
+	if own, ok := runtimeChecks[inv.Runtime.Kind]; ok {
+		return own.check(inv, host, o)
 	}
-	return checkLibrary(inv, host, o)
+	return nil
+}
+
+// runtimeChecks holds the checks that only one runtime needs, with their queries.
+var runtimeChecks = map[string]struct {
+	check   func(*inventory.Inventory, inventory.Host, model.Observation) []model.Problem
+	queries func(*inventory.Inventory, inventory.Host) []fact.Query
+}{
+	inventory.RuntimeContainerd: {checkLibrary, containerdQueries},
+	inventory.RuntimeDocker:     {checkDockerSource, dockerQueries},
 }
 
 // containerdGlibc is the glibc version that containerd's official releases need. Since 2.1 they are
@@ -56,7 +65,8 @@ func checkLibrary(inv *inventory.Inventory, host inventory.Host, o model.Observa
 
 // checkDockerSource refuses to install a second Docker on a host. The two daemons would share one
 // socket and one data directory.
-func checkDockerSource(rt inventory.Runtime, host inventory.Host, o model.Observation) []model.Problem {
+func checkDockerSource(inv *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
+	rt := inv.Runtime
 	if rt.Version == "" {
 		if problems := checkDockerPackage(rt, host, o); len(problems) > 0 {
 			return problems
@@ -109,10 +119,18 @@ func dockerPackages() []string { return []string{"docker-ce", "docker.io"} }
 
 // RuntimeQueries returns the queries that only the runtime preflight checks need.
 func RuntimeQueries(inv *inventory.Inventory, host inventory.Host) []fact.Query {
-	if component.OnContainerd(inv, host) {
-		return []fact.Query{containerdDropIns.Query(), dropInSettingsQuery(inv, host.Runtime)}
+	if own, ok := runtimeChecks[inv.Runtime.Kind]; ok && host.RunsContainers() {
+		return own.queries(inv, host)
 	}
-	if !component.OnDocker(inv, host) || inv.Runtime.Version == "" {
+	return nil
+}
+
+func containerdQueries(inv *inventory.Inventory, host inventory.Host) []fact.Query {
+	return []fact.Query{containerdDropIns.Query(), dropInSettingsQuery(inv, host.Runtime)}
+}
+
+func dockerQueries(inv *inventory.Inventory, _ inventory.Host) []fact.Query {
+	if inv.Runtime.Version == "" {
 		return nil
 	}
 	var queries []fact.Query

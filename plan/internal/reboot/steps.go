@@ -11,7 +11,6 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/etcd"
-	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -91,10 +90,7 @@ func (b *builder) item(h candidate, batch []string) model.Item {
 	}
 	rollout := b.serviceChecks(h.Host, batch)
 	if h.IsNode() {
-		r.Runtime = layout.ContainerdUnit
-		if h.Runtime.Kind == inventory.RuntimeDocker {
-			r.Runtime = layout.DockerUnit
-		}
+		r.Runtime = component.RuntimeOf(inv).Unit
 		if drains(inv) {
 			rollout.Evacuate = h.Name
 		}

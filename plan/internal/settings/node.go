@@ -2,6 +2,7 @@ package settings
 
 import (
 	"cmp"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -119,23 +120,13 @@ func (c comparison) kubeletChanges(h *inventory.Host, facts fact.Set) []settingC
 	return changes
 }
 
-// runtimeSetting is a key in the configuration file of a container runtime.
-type runtimeSetting struct {
-	path     []string
-	fallback string
-}
-
 // runtimeChanges reports the changes of the container runtime's storage settings on a host. Such a
 // change is allowed only if the runtime is stopped, or if it undoes a manual edit.
 func (c comparison) runtimeChanges(host string, facts fact.Set) []settingChange {
 	runtime := component.RuntimeOf(c.inventory)
-	file, decode, keys := layout.ContainerdConfig, decodeTOML, []runtimeSetting{
-		{[]string{"root"}, runtime.Data},
-		{[]string{"state"}, "/run/containerd"},
-		{[]string{"plugins", "io.containerd.cri.v1.images", "snapshotter"}, "overlayfs"},
-	}
-	if runtime.Kind == inventory.RuntimeDocker {
-		file, decode, keys = layout.DockerConfig, decodeYAML, []runtimeSetting{{[]string{"data-root"}, runtime.Data}, {[]string{"storage-driver"}, "overlay2"}}
+	file, decode := runtime.Config, decodeYAML
+	if path.Ext(file) == ".toml" {
+		decode = decodeTOML
 	}
 	text, differs := c.currentFile(host, file)
 	if !differs || !c.inService(facts, runtime.Unit) {
@@ -143,16 +134,17 @@ func (c comparison) runtimeChanges(host string, facts fact.Set) []settingChange 
 	}
 	current, wanted := decode(text), decode(c.plannedFile(host, file))
 	var changes []settingChange
-	for _, key := range keys {
-		value := func(config map[string]any) string {
-			if key.path[0] == "plugins" { // an imported host may have a file of version 2
-				return cmp.Or(nestedValue(config, key.path...), nestedValue(config, "plugins", "io.containerd.grpc.v1.cri", "containerd", "snapshotter"), key.fallback)
+	for _, setting := range runtime.Storage {
+		value := func(config map[string]any) (found string) {
+			for _, key := range setting.Keys {
+				found = cmp.Or(found, nestedValue(config, key...))
 			}
-			return cmp.Or(nestedValue(config, key.path...), key.fallback)
+			return cmp.Or(found, setting.Default)
 		}
+		key := setting.Keys[0]
 		if current != nil && value(current) != value(wanted) {
 			changes = append(changes, settingChange{
-				setting: "runtime.settings." + key.path[len(key.path)-1], host: host, current: value(current), wanted: value(wanted),
+				setting: "runtime.settings." + key[len(key)-1], host: host, current: value(current), wanted: value(wanted),
 				prepared: !runsSteadily(facts, runtime.Unit) || c.unchangedInInventory(host, facts, file),
 			})
 		}
