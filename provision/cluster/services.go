@@ -16,7 +16,7 @@ import (
 
 const dnsServiceName = "kube-dns"
 
-// The method service returns a Service, or nil if it does not exist.
+// service returns a Service, or nil if it does not exist.
 func (c *Client) service(ctx context.Context, namespace, name string) (*corev1.Service, error) {
 	service := &corev1.Service{}
 	err := c.core.Get().Namespace(namespace).Resource("services").Name(name).Do(ctx).Into(service)
@@ -109,4 +109,17 @@ func (c *Client) RecreateDNSService(ctx context.Context, object resource.Object,
 		return err
 	}
 	return c.ApplyObject(ctx, object, nil)
+}
+
+// OtherAPIEndpoints returns the unexpected API server addresses: the endpoints of the Service
+// "kubernetes" that are missing from the given list.
+func (c *Client) OtherAPIEndpoints(ctx context.Context, expected []string) ([]string, error) {
+	endpointSlices, err := c.endpointSlices(ctx, metav1.NamespaceDefault, "kubernetes")
+	var others []string
+	for _, slice := range endpointSlices {
+		for _, endpoint := range slice.Endpoints {
+			others = append(others, endpoint.Addresses...)
+		}
+	}
+	return slices.DeleteFunc(others, func(address string) bool { return slices.Contains(expected, address) }), err
 }
