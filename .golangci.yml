@@ -32,6 +32,23 @@ linters:
             - {pkg: crypto/rand, desc: plan is pure}
             - {pkg: math/rand, desc: plan is pure}
             - {pkg: github.com/kinstall/kinstall/provision, desc: plan is pure}
+        commands:
+          # The ordinary apply does not know the other commands. One file in each package connects them.
+          files: ["**/plan/**", "**/provision/**", "!**/plan/commands.go", "!**/provision/appliers.go", "!**/provision/api.go", "!$test"]
+          deny:
+            - {pkg: github.com/kinstall/kinstall/plan/internal/reboot, desc: use an extension point}
+            - {pkg: github.com/kinstall/kinstall/plan/internal/reset, desc: use an extension point}
+            - {pkg: github.com/kinstall/kinstall/plan/internal/restore, desc: use an extension point}
+            - {pkg: github.com/kinstall/kinstall/plan/internal/rotate, desc: use an extension point}
+            - {pkg: github.com/kinstall/kinstall/plan/internal/takeover, desc: use an extension point}
+            - {pkg: github.com/kinstall/kinstall/provision/internal/kubeadm, desc: use an extension point}
+            - {pkg: github.com/kinstall/kinstall/provision/internal/reboot, desc: use an extension point}
+            - {pkg: github.com/kinstall/kinstall/provision/internal/reset, desc: use an extension point}
+            - {pkg: github.com/kinstall/kinstall/provision/internal/restore, desc: use an extension point}
+        leaves:
+          files: ["${base-path}/internal/**", "!$test"]
+          deny:
+            - {pkg: github.com/kinstall/kinstall, desc: the top-level internal packages import nothing from the project}
     errcheck:
       exclude-functions:
         - (io.Closer).Close

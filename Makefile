@@ -209,9 +209,12 @@ test-fuzz: ## run each fuzz target for FUZZTIME (default: one minute)
 		done; \
 	done
 
+# The scripts get their variables from Go (SC2154), and write "name=" for an empty value (SC1007).
 .PHONY: lint
-lint: $(GOLANGCI) ## run golangci-lint
+lint: $(GOLANGCI) ## run golangci-lint and shellcheck
 	. .ci/go-toolchain && $(GOLANGCI) run $(PKG)
+	@if ! command -v shellcheck >/dev/null; then echo "shellcheck is not installed, so the shell scripts were not checked"; \
+	else find cmd plan provision -name '*.sh' -exec shellcheck --shell=sh --severity=warning --exclude=SC2154,SC1007 {} +; fi
 
 $(GOLANGCI):
 	. .ci/go-toolchain && GOBIN=$(dir $@) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)

@@ -13,6 +13,7 @@ download() {
 			exit 1
 		}
 	done
+	# shellcheck disable=SC2046 # one argument for each package
 	private_apt download $(sed -n 's/^Inst \([^ ]*\) (\([^ ]*\) .*/\1=\2/p' "$work/plan" | sort -u)
 	for file in *.deb; do
 		dpkg-deb --field "$file"

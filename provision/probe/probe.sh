@@ -208,6 +208,7 @@ ask_files() {
 		esac
 	done
 	if [ "$trusted" = yes ]; then read_digests; fi
+	# shellcheck disable=SC2046 # one argument for each line
 	set -- $(stat -c "%f$nl%u %U %g %G %y %z$nl%i %s %y %z$nl%s$nl%n" "$@" 2>/dev/null)
 
 	# Match the queries with the output of stat, which has the same order, and collect
@@ -242,7 +243,7 @@ ask_files() {
 		digest=-
 		case $1 in
 		8???)
-			digest=hash
+			digest='hash'
 			case $flags in *t*) recall_digest "$3|$path" "${3%% *}" ;; esac
 			if [ "$digest" = hash ]; then hash=$hash$path$nl; fi
 			;;
@@ -405,9 +406,9 @@ ask_sysctls() {
 			case $nl$values in
 			*"$nl$path:"*)
 				value=
-				for line in $values; do
-					case $line in
-					"$path:"*) value=$value${value:+$nl}${line#"$path:"} ;;
+				for sysctl_line in $values; do
+					case $sysctl_line in
+					"$path:"*) value=$value${value:+$nl}${sysctl_line#"$path:"} ;;
 					esac
 				done
 				answer "$index" ok "value$nl$value"
@@ -868,8 +869,8 @@ ask_certificates() {
 
 # ask_certificate INDEX PATH [again]
 ask_certificate() {
-	form=file
-	if [ -L "$2" ]; then form=link; fi
+	form='file'
+	if [ -L "$2" ]; then form='link'; fi
 	if [ ! -e "$2" ]; then
 		if absent "$2"; then
 			answer "$1" ok absent
@@ -955,7 +956,7 @@ whole_ping() {
 	*:*) headers=48 ;;
 	*) headers=28 ;;
 	esac
-	ping -n -q -M do -c "$3" -i 0.2 -W 1 -s $(($2 - headers)) "$1" >/dev/null 2>&1
+	ping -n -q -M 'do' -c "$3" -i 0.2 -W 1 -s $(($2 - headers)) "$1" >/dev/null 2>&1
 }
 
 # path INDEX SIZE ADDRESS checks the path MTU. It retries a large packet, because one
@@ -972,8 +973,8 @@ path() {
 	else
 		largest=0
 		for size in $(
-			for size in 8950 1500 1492 1480 1460 1450 1440 1420 1400 1380 1350 1300 1280; do
-				if [ "$size" -lt "$2" ]; then whole_ping "$3" "$size" 1 && echo "$size" & fi
+			for tried in 8950 1500 1492 1480 1460 1450 1440 1420 1400 1380 1350 1300 1280; do
+				if [ "$tried" -lt "$2" ]; then whole_ping "$3" "$tried" 1 && echo "$tried" & fi
 			done
 			wait
 		); do

@@ -1,3 +1,4 @@
+# shellcheck disable=SC2034 # the calling script reads $changed
 originals=/var/lib/kinstall/originals changed=
 saved() { awk -F '\t' -v kind="$1" -v name="$2" '$1 == kind && $2 == name { print $3; exit }' "$originals/list"; }
 listed() { awk -F '\t' -v kind="$1" -v value="$2" '$1 == kind && (value == "" || $3 == value) { print $2 }' "$originals/list"; }

@@ -37,6 +37,7 @@ clear() {
 		umount -- "$at" 2>/dev/null || umount -l -- "$at"
 	done
 	if [ -n "$(mounted "$1")" ]; then
+		# shellcheck disable=SC2046 # joins the lines
 		echo "$1: something is mounted below it: " $(mounted "$1") >&2
 		exit 1
 	fi
@@ -56,7 +57,7 @@ swap_on() {
 		systemctl daemon-reload
 	fi
 	for device in $2; do
-		if ! grep -q "^$device[[:blank:]]" /proc/swaps; then swapon -- "$device" || true; fi
+		if ! grep -q "^${device}[[:blank:]]" /proc/swaps; then swapon -- "$device" || true; fi
 	done
 }
 as_before() {
