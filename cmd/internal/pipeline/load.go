@@ -102,7 +102,7 @@ func variables(r Request, environ []string) []saved.Source {
 // manifests and the API server's configuration files. An unreadable file is only a warning, because
 // a user who only validates the inventory may not have that file.
 //
-// The function also adds the configuration files to the map argument, so that diagnostics can quote
+// It also adds the configuration files to the map argument, so that diagnostics can quote
 // their lines. It leaves out files that may contain secrets.
 func Check(ctx context.Context, inv *inventory.Inventory, files map[string]*hcl.File) hcl.Diagnostics {
 	var diags hcl.Diagnostics

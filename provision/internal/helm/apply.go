@@ -96,7 +96,7 @@ func (c *Client) connect(ctx context.Context, config *action.Configuration, name
 	return nil
 }
 
-// The method "latest" returns the newest revision of a release, or nil if there is none. It returns
+// latest returns the newest revision of a release, or nil if there is none. It returns
 // ErrStale if the revision number or its status has changed since p was planned.
 func (c *Client) latest(ctx context.Context, p *Plan, namespace, name string) (*release.Release, error) {
 	history, err := c.history(ctx, namespace, name)

@@ -22,7 +22,7 @@ import (
 // Object is a Kubernetes object that belongs to a Helm release.
 type Object struct {
 	*unstructured.Unstructured
-	// The field Second holds the same object from a second rendering of the chart. Values that
+	// Second holds the same object from a second rendering of the chart. Values that
 	// differ between the two renderings are generated values, such as random passwords. Second is
 	// nil if the renderings are equal.
 	Second *unstructured.Unstructured
@@ -79,7 +79,7 @@ func markGenerated(first, second any) any {
 	return redact.Generated
 }
 
-// The function "matches" reports whether value is deeply equal to pattern. The string
+// matches reports whether value is deeply equal to pattern. The string
 // redact.Generated in pattern is a wildcard that matches any value.
 func matches(pattern, value any) bool {
 	switch pattern := pattern.(type) {

@@ -29,7 +29,7 @@ type Plan struct {
 	HookObjects []Object
 	// HooksToRun are the objects of the hooks that the operation runs.
 	HooksToRun []Object
-	// The field Stored holds the objects of the existing revisions that the operation replaces. The
+	// Stored holds the objects of the existing revisions that the operation replaces. The
 	// latest revision's objects come first.
 	Stored []Object
 	// ClientSide is true if the latest revision did not use server-side apply, as in Helm 3.

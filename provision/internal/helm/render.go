@@ -80,7 +80,7 @@ func (r renderer) once() (*rendering, error) {
 	return result, err
 }
 
-// The method "twice" renders the chart two times and compares the results. This finds the generated
+// twice renders the chart two times and compares the results. This finds the generated
 // values, such as passwords, certificates and timestamps.
 func (r renderer) twice() (*rendering, error) {
 	first, err := r.once()
@@ -108,7 +108,7 @@ func (r renderer) twice() (*rendering, error) {
 	return first, nil
 }
 
-// The method "later" returns a copy of the renderer whose template function "now" returns a future
+// later returns a copy of the renderer whose template function "now" returns a future
 // time. Every field of that time, from the year to the second, is shifted. A value that depends on
 // the time therefore differs between the two renderers.
 func (r renderer) later() renderer {
