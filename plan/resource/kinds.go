@@ -105,6 +105,10 @@ type Descriptor struct {
 	// RecordAtOnce is true if the state file is written immediately after each step for this type
 	// of resource. Such steps are too slow or too disruptive to repeat after a crash.
 	RecordAtOnce bool
+	// Slow is true if a step transfers or deletes much data, and so gets a longer timeout.
+	Slow bool
+	// OwnTimeouts is true if the applier limits each of its parts, so the step has no timeout.
+	OwnTimeouts bool
 	// StartedBy is set for resources that run a daemon, and is the action that restarts the daemon.
 	// A daemon is deleted before the resources that it uses or would recreate.
 	//
@@ -143,13 +147,13 @@ var descriptors = map[Kind]Descriptor{
 	KindRotatedCertificate: {Removable: true},
 	KindUnit:               {Removable: true, RecordAtOnce: true, StartedBy: Restart},
 	KindStaticPod:          {Removable: true},
-	KindArtifact:           {Removable: true, RecordAtOnce: true},
-	KindImage:              {Removable: true},
+	KindArtifact:           {Removable: true, RecordAtOnce: true, Slow: true},
+	KindImage:              {Removable: true, Slow: true},
 	KindHostname:           {CutsOff: true},
 	KindSwap:               {},
 	KindSysctl:             {CutsOff: true},
 	KindModule:             {Shared: true},
-	KindPackage:            {Shared: true},
+	KindPackage:            {Shared: true, Slow: true},
 	KindCommand:            {RecordAtOnce: true},
 	KindRoute:              {Removable: true, CutsOff: true, CarriesPods: true},
 	KindStaticRoutes:       {Removable: true, CutsOff: true, CarriesPods: true},
@@ -163,17 +167,17 @@ var descriptors = map[Kind]Descriptor{
 	KindPolicyRules:        {Removable: true, Remade: true},
 	KindEtcdData:           {},
 	KindEtcdBackup:         {},
-	KindEtcdSnapshot:       {},
+	KindEtcdSnapshot:       {Slow: true},
 	KindEtcdRestore:        {},
 	KindContainers:         {},
-	KindReset:              {},
-	KindReboot:             {},
+	KindReset:              {Slow: true},
+	KindReboot:             {OwnTimeouts: true},
 	KindJoined:             {},
 	KindServingCertificate: {},
 	KindEncryptionConfig:   {Removable: true, RecordAtOnce: true},
 	KindEncryptionStage:    {RecordAtOnce: true},
 	KindPKICopy:            {Removable: true},
-	KindTakeover:           {},
+	KindTakeover:           {Slow: true},
 
 	KindAuthority:     {Scope: ScopeOperator},
 	KindLockFile:      {Scope: ScopeOperator},

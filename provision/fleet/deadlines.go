@@ -45,10 +45,11 @@ func (d Deadlines) withDefaults() Deadlines {
 // OfStep returns the time limit for a step that applies the given resource kind. Pass "" for the
 // general limit on any script that changes a host.
 func (d Deadlines) OfStep(kind resource.Kind) time.Duration {
+	described, _ := resource.Describe(kind)
 	switch {
 	case d.Step > 0:
 		return d.Step
-	case kind == "" || kind == resource.KindArtifact || kind == resource.KindImage || kind == resource.KindEtcdSnapshot || kind == resource.KindPackage || kind == resource.KindReset || kind == resource.KindTakeover:
+	case kind == "" || described.Slow:
 		return d.factor.Times(LongStepTime)
 	}
 	return d.factor.Times(defaultStepTime)

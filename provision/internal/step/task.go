@@ -33,11 +33,12 @@ func (t *Task) Item() plan.Item { return plan.Item{Step: t.Step, Change: t.Chang
 
 // WithStepTimeout applies the timeout of a task to ctx.
 func (s *Session) WithStepTimeout(ctx context.Context, t *Task) (context.Context, context.CancelFunc) {
-	if t.Machine == nil || t.Step.Resource.ID().Kind() == resource.KindReboot {
-		return context.WithCancel(ctx) // local steps, API steps and the parts of a reboot have their own timeouts
+	kind := t.Step.Resource.ID().Kind()
+	if described, _ := resource.Describe(kind); t.Machine == nil || described.OwnTimeouts {
+		return context.WithCancel(ctx) // local steps and API steps also have their own timeouts
 	}
-	limit := s.Fleet.Options.Deadlines.OfStep(t.Step.Resource.ID().Kind())
-	if kind := t.Step.Resource.ID().Kind(); kind == resource.KindArtifact || kind == resource.KindImage {
+	limit := s.Fleet.Options.Deadlines.OfStep(kind)
+	if kind == resource.KindArtifact || kind == resource.KindImage {
 		// The files of a batch share one upload, so this file may have to wait for all the others.
 		limit *= time.Duration(t.Batch.Size())
 	}
