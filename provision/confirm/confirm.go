@@ -267,22 +267,7 @@ func ParseAnswer(printed string) (Answer, error) {
 // that begins later rolls back to these copies, and not to the changed files. If a copy from an
 // earlier, unconfirmed change exists, the script keeps that copy.
 func Keep(files []string) string {
-	return fmt.Sprintf(`umask 077
-base=%s
-keep() {
-	content=$base/kept/files$1 absent=$base/kept/absent$1
-	if [ -e "$content" ] || [ -e "$absent" ]; then
-		return
-	elif [ -e "$1" ]; then
-		mkdir -p -- "${content%%/*}"
-		cp -fp -- "$1" "$content.new"
-		mv -fT -- "$content.new" "$content"
-	else
-		mkdir -p -- "${absent%%/*}"
-		: >"$absent"
-	fi
-}
-`, shell.Quote(Directory)) + calls("keep", files)
+	return shell.Set("base", Directory) + keepScript + calls("keep", files)
 }
 
 // The function "calls" returns a script that runs command once for each word.
@@ -293,3 +278,6 @@ func calls(command string, words []string) string {
 	}
 	return b.String()
 }
+
+//go:embed keep.sh
+var keepScript string

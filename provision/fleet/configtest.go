@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	_ "embed"
 	"fmt"
 	"strconv"
 	"strings"
@@ -51,28 +52,13 @@ func testScript(w FileWrite) string {
 	if len(words) == 0 {
 		return ""
 	}
-	const private = `set -eu
-staged=$1 file=$2
-shift 2
-if [ -e "$file" ]; then
-	mount --bind -- "$staged" "$file"
-else
-	cd -- "${file%/*}"
-	mount -t tmpfs -o mode=0700 kinstall "${file%/*}"
-	cp -a -- ./. "${file%/*}"
-	cp -p -- "$staged" "$file"
-	cd /
-fi
-echo asked >&3
-exec "$@" </dev/null >&2 3>&-
-`
 	return fmt.Sprintf(`if command -v %[1]s >/dev/null; then
 	code=0
 	asked=$(unshare -m -- sh -c %[2]s sh "$tmp" %[3]s timeout --foreground -k 10 %[4]d %[5]s 3>&1) || code=$?
 	if [ "$asked" != asked ]; then echo %[3]s": the configuration test could not be run" >&2; exit 1; fi
 	if [ "$code" -ne 0 ]; then printf '%%s %%s\n' "$code" %[6]s; exit %[7]d; fi
 fi
-`, shell.Quote(words[0]), shell.Quote(private), shell.Quote(w.Path), testLimit, shell.Join(words...),
+`, shell.Quote(words[0]), shell.Quote(privateTestScript), shell.Quote(w.Path), testLimit, shell.Join(words...),
 		shell.Quote(strings.Join(append([]string{string(w.Test)}, w.Path), " ")), exitRefused)
 }
 
@@ -88,3 +74,6 @@ func parseTestFailure(exit *ssh.ExitError, stdout string) error {
 	}
 	return &RefusedError{Path: file, Exit: &ssh.ExitError{Host: exit.Host, Command: strings.Join(words, " "), ExitCode: n, Stderr: exit.Stderr}}
 }
+
+//go:embed configtest.sh
+var privateTestScript string

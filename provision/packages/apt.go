@@ -66,57 +66,11 @@ fi
 // service whose libraries were replaced, but kinstall must restart services itself, in rolling
 // updates.
 func APTScript(names, disabled, heldBack []string) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, `export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
-apt() {
-	apt-get -q -y -o DPkg::Lock::Timeout=0 "$@" >"$kinstall_run.apt" 2>&1 && return
-	said=$(cat "$kinstall_run.apt")
-	case $said in *'Could not get lock'*) exit %d ;; esac
-	return 1
-}
-install() {
-	apt --no-install-recommends --no-remove -o Dpkg::Options::=--force-confold install "$@" && return
-	found=$(dpkg-query -W -f '${db:Status-Status}\n' -- "$@" 2>/dev/null) && [ "$(printf '%%s\n' "$found" | sort -u)" = installed ]
-}
-`, ExitBusy)
+	script := parameters(names) + aptFunction + "disable() {\n\t:\n" + disableScript(disabled) + "}\n"
 	if len(heldBack) > 0 {
-		fmt.Fprintf(&b, preventStartScript, shell.Quote(strings.Join(heldBack, " ")))
+		script += shell.Set("held_back", strings.Join(heldBack, " ")) + preventStartScript
 	}
-	fmt.Fprintf(&b, `set -- %[1]s
-disable() {
-	:
-%[2]s}
-ended() {
-	if [ "$#" -gt 0 ]; then return; fi
-	disable
-	exit 0
-}
-if install "$@"; then set --; fi
-ended "$@"
-case $said in
-*'dpkg --configure -a'*)
-	dpkg --force-confold --configure -a >/dev/null 2>&1 || true
-	if install "$@"; then set --; fi
-	ended "$@"
-	;;
-esac
-said=
-apt update || true
-lists=$said
-for name; do # one unavailable package would block the others
-	shift
-	if ! install "$name"; then
-		set -- "$@" "$name"
-		printf '%[3]s%%s\n%%s\n' "$name" "$said" >&2
-	fi
-done
-ended "$@"
-disable # for the packages that were installed
-printf '%[4]s\n%%s\n%[5]s\n' "$lists" >&2
-grep -r -H -s -E '^[[:space:]]*(deb|URIs:)' /etc/apt/sources.list /etc/apt/sources.list.d >&2 || true
-exit 1
-`, shell.Join(names...), disableScript(disabled), packageMark, listsMark, sourcesMark)
-	return b.String()
+	return script + aptInstall
 }
 
 // preventStartScript prevents packages from starting the given units, by writing a temporary
@@ -126,21 +80,9 @@ exit 1
 // A killed script leaves the temporary policy on the host until the next run. The policy therefore
 // reads the unit names from an environment variable, so that it has no effect on other
 // installations.
-const preventStartScript = `policy=/usr/sbin/policy-rc.d
-if [ ! -e "$policy" ] || grep -q KINSTALL_HELD_BACK "$policy"; then
-	trap 'rm -f -- "$policy" "$policy.kinstall"' EXIT
-	printf '%%s\n' '#!/bin/sh
-# Written by kinstall for as long as it installs packages: services that it
-# configures are started after that.
-for word; do
-	case " ${KINSTALL_HELD_BACK-} " in *" ${word%%.service}.service "*) exit 101 ;; esac
-done
-exit 0' >"$policy.kinstall"
-	chmod 0755 "$policy.kinstall"
-	mv -f -- "$policy.kinstall" "$policy"
-	export KINSTALL_HELD_BACK=%s
-fi
-`
+//
+//go:embed apt_prevent_start.sh
+var preventStartScript string
 
 // disableScript returns a script that removes the given symlinks, which packages create to enable
 // their default configuration files. A symlink is kept if the user has modified the file that it
@@ -183,3 +125,9 @@ var aptCauses = []cause{
 // unreadableSource matches an unreadable source in the output of `apt-get -q update`: "Err:5
 // http://mirror.example/debian bookworm InRelease", with the reason on the next line.
 var unreadableSource = regexp.MustCompile(`(?m)^Err:\d+ (\S+) .*\n +(.*)`)
+
+//go:embed apt.sh
+var aptFunction string
+
+//go:embed apt_install.sh
+var aptInstall string

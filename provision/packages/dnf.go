@@ -2,8 +2,8 @@ package packages
 
 import (
 	_ "embed"
-	"fmt"
 	"regexp"
+	"strings"
 
 	"github.com/kinstall/kinstall/provision/shell"
 )
@@ -64,38 +64,7 @@ esac
 // need a reboot. If another process holds dnf's lock, dnf exits with 200 and the script exits with
 // ExitBusy.
 func DNFScript(names []string) string {
-	return fmt.Sprintf(`install() {
-	for name; do
-		shift
-		case $name in kernel-*) name=$name-$(uname -r) ;; esac
-		set -- "$@" "$name"
-	done
-	code=0
-	dnf -y --setopt=exit_on_lock=True --setopt=install_weak_deps=False --setopt='*.skip_if_unavailable=True' $refresh install "$@" >"$kinstall_run.dnf" 2>&1 || code=$?
-	said=$(cat "$kinstall_run.dnf")
-	case $code in
-	0) relabel -i -R %[6]s; return ;;
-	200) exit %[2]d ;;
-	esac
-	rpm -q "$@" >/dev/null 2>&1
-}
-refresh=
-set -- %[1]s
-if install "$@"; then exit 0; fi
-refresh=--refresh lists=
-for name; do # one unavailable package would block the others
-	shift
-	if ! install "$name"; then
-		set -- "$@" "$name"
-		printf '%[3]s%%s\n%%s\n' "$name" "$said" >&2
-		lists=$said
-	fi
-done
-if [ "$#" -eq 0 ]; then exit 0; fi
-printf '%[4]s\n%%s\n%[5]s\n' "$lists" >&2
-grep -r -H -s '^[[]' /etc/yum.repos.d >&2 || true
-exit 1
-`, shell.Join(names...), ExitBusy, packageMark, listsMark, sourcesMark, shell.Join(relabeledPaths...))
+	return parameters(names) + shell.Set("relabeled", strings.Join(relabeledPaths, " ")) + dnfInstall
 }
 
 // dnfCauses are the known dnf failures, matched in order.
@@ -125,3 +94,6 @@ var dnfCauses = []cause{
 // unreadableRepository matches the name of an unreadable repository in dnf's output, with the
 // reason on the next line.
 var unreadableRepository = regexp.MustCompile(`(?m)^Errors during downloading metadata for repository '([^']+)':\n +- (.*)`)
+
+//go:embed dnf_install.sh
+var dnfInstall string

@@ -4,9 +4,11 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strconv"
 
 	"github.com/kinstall/kinstall/plan/distribution"
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/provision/shell"
 )
 
 // Manager builds the scripts for one package manager.
@@ -54,4 +56,10 @@ func Of(release distribution.Release) Manager { return managers[release.Like().M
 func For(host *fact.Host) Manager {
 	release, _ := distribution.Of(host)
 	return Of(release)
+}
+
+// parameters returns the start of an embedded script. It sets the arguments to the package names.
+func parameters(names []string) string {
+	return "set -- " + shell.Join(names...) + "\n" +
+		shell.Set("exit_busy", strconv.Itoa(ExitBusy), "package_mark", packageMark, "lists_mark", listsMark, "sources_mark", sourcesMark)
 }

@@ -2,6 +2,7 @@ package packages
 
 import (
 	"cmp"
+	_ "embed"
 	"fmt"
 	"strings"
 
@@ -27,37 +28,7 @@ const failUpgrade = `fail() {
 // The packages are pinned in a preferences file that only this script uses. Unlike apt-mark hold,
 // that leaves the user's holds alone, and leaves nothing behind if the script is killed.
 func APTUpgradeScript(held []string) string {
-	return failUpgrade + fmt.Sprintf(`export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
-apt() {
-	apt-get -q -y -o DPkg::Lock::Timeout=0 "$@" >"$kinstall_run.apt" 2>&1 && return
-	said=$(cat "$kinstall_run.apt")
-	case $said in *'Could not get lock'*) exit %d ;; esac
-	return 1
-}
-upgrade() {
-	apt -o Dir::Etc::Preferences="$kinstall_run.pins" -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold --with-new-pkgs upgrade
-}
-own=
-eval "$(apt-config shell own Dir::Etc::Preferences/f)"
-{
-	for name in %s; do
-		if version=$(dpkg-query -W -f '${Version}\n' -- "$name" 2>/dev/null | head -n 1) && [ -n "$version" ]; then
-			printf 'Package: %%s\nPin: version %%s\nPin-Priority: %%s\n\n' "$name" "$version" 1001 "$name" '*' -1
-		fi
-	done
-	if [ -f "$own" ]; then cat -- "$own"; fi
-} >"$kinstall_run.pins"
-umask 022
-apt -o APT::Update::Error-Mode=any update || fail
-if upgrade; then exit 0; fi
-case $said in
-*'dpkg --configure -a'*)
-	dpkg --force-confdef --force-confold --configure -a >/dev/null 2>&1 || true
-	if upgrade; then exit 0; fi
-	;;
-esac
-fail
-`, ExitBusy, shell.Join(held...))
+	return failUpgrade + parameters(held) + aptFunction + aptUpgrade
 }
 
 // DNFUpgradeScript returns a script that upgrades all packages except the given ones. dnf adds them
@@ -84,3 +55,6 @@ esac
 func ExplainUpgrade(label string, exit *ssh.ExitError) error {
 	return cmp.Or(Explain(upgradeName, label, exit), error(exit))
 }
+
+//go:embed apt_upgrade.sh
+var aptUpgrade string

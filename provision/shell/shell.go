@@ -5,7 +5,10 @@
 // Secrets don't belong in scripts at all. Send them on a command's standard input.
 package shell
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // Quote returns s as exactly one shell word, which sh reads back unchanged and unexpanded. The
 // result is always single-quoted, so a tilde, an equals sign or a keyword has no special meaning.
@@ -44,4 +47,14 @@ func Join(words ...string) string {
 		quoted[i] = Quote(w)
 	}
 	return strings.Join(quoted, " ")
+}
+
+// Set returns a line that assigns values to variables, which are the parameters of an embedded
+// script. The arguments are pairs of a name and a value.
+func Set(pairs ...string) string {
+	var words []string
+	for pair := range slices.Chunk(pairs, 2) {
+		words = append(words, pair[0]+"="+Quote(pair[1]))
+	}
+	return strings.Join(words, " ") + "\n"
 }

@@ -3,6 +3,7 @@ package ssh
 import (
 	"cmp"
 	"context"
+	_ "embed"
 	"errors"
 	"fmt"
 	"io"
@@ -22,22 +23,9 @@ const abortTimeout = 5 * time.Second
 // It takes the arguments PATH OFFSET SIZE for each file. OFFSET is where a resumed upload
 // continues, and is empty for a new file. The flags of dd make it read an exact number of bytes, so
 // that it does not consume the next file's content.
-const uploadScript = `umask 077
-set -C
-receive() {
-	if [ -n "$2" ]; then dd of="$1" bs=1 seek="$2" count=0 status=none; else true >"$1"; fi || return
-	if [ "$#" -gt 3 ]; then
-		dd bs=1048576 count="$(($3 - ${2:-0}))" iflag=count_bytes,fullblock status=none >>"$1" && others "$@" && return
-	elif cat >>"$1"; then
-		came=$(stat -c %s -- "$1")
-		if [ "$came" -eq "$3" ]; then return; fi
-		echo "$came of $3 bytes arrived" >&2
-	fi
-	rm -f -- "$1"
-	return 1
-}
-others() { shift 3; receive "$@"; }
-receive`
+//
+//go:embed upload.sh
+var uploadScript string
 
 func (c streamTransfer) upload(ctx context.Context, label string, files []*outgoing) error {
 	source := &source{ctx: ctx, files: files}
@@ -55,7 +43,7 @@ func (c streamTransfer) upload(ctx context.Context, label string, files []*outgo
 	running, kill := context.WithCancel(context.WithoutCancel(ctx))
 	defer kill()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(abortTimeout, kill) })()
-	_, err := c.Run(running, Command{Label: label, upload: source, Script: uploadScript + " " + shell.Join(arguments...) + "\n"})
+	_, err := c.Run(running, Command{Label: label, upload: source, Script: uploadScript + "receive " + shell.Join(arguments...) + "\n"})
 	if err != nil && ctx.Err() == nil && len(source.files) > 0 && source.files[0].err != nil {
 		return fmt.Errorf("%s: %s: read the source: %w", c.Host(), label, source.files[0].err)
 	}

@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	_ "embed"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -92,26 +93,7 @@ func Connectivity() HostCondition {
 		Name:   "reach",
 		State:  "a firewall blocks a port that one host must reach on another; kinstall probes the ports from host to host",
 		Remedy: "allow traffic from the host and pod networks; for ufw the plan prints the command; kinstall configures firewalld itself",
-		Script: `has bash && has timeout || exit
-echo tried
-try() { # SECONDS ADDRESS,PORT...: prints those that answer
-	timeout "$1" bash -c 'shift
-	for at; do
-		(
-			said=$({ : <>"/dev/tcp/${at%,*}/${at#*,}"; } 2>&1) || [[ $said == *refused* ]] && echo "$at"
-		) &
-	done
-	wait' - "$@"
-}
-answered=" $(try 3 "$@" | tr '\n' ' ')"
-for at; do
-	shift
-	case $answered in
-	*" $at "*) echo "$at" ;;
-	*) set -- "$@" "$at" ;;
-	esac
-done
-if [ "$#" -gt 0 ]; then try 5 "$@"; fi # a busy host takes its time`,
+		Script: connectivityScript,
 		args: func(p *model.Index, host inventory.Host) []string {
 			var words []string
 			for _, d := range RemotePorts(p, host) {
@@ -288,3 +270,6 @@ func metricsPortNeeds() []portNeed {
 	}
 	return needs
 }
+
+//go:embed connectivity.sh
+var connectivityScript string

@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	_ "embed"
 	"fmt"
 	"path"
 	"slices"
@@ -19,22 +20,10 @@ import (
 func overrides() []HostCondition {
 	return []HostCondition{
 		{
-			Name:   "drop-ins",
-			State:  "a systemd drop-in overrides the command line of a unit that kinstall writes, as the kubeadm package does for the kubelet",
-			Remedy: "mask the drop-in with a link of the same name, or rename it; packages can stay installed",
-			Script: `found=
-set -- "$@" service
-for unit; do
-	for dir in /etc /run /usr/local/lib /usr/lib; do
-		for f in "$dir/systemd/system/$unit.d/"*.conf; do [ -e "$f" ] && found="$found$f
-"; done
-	done
-done
-[ -n "$found" ] || exit
-IFS='
-'
-printf '%s\n' $found
-grep -s -H -E '^[[:blank:]]*(ExecStart|Type|User|RootDirectory|RootImage)=' $found`,
+			Name:     "drop-ins",
+			State:    "a systemd drop-in overrides the command line of a unit that kinstall writes, as the kubeadm package does for the kubelet",
+			Remedy:   "mask the drop-in with a link of the same name, or rename it; packages can stay installed",
+			Script:   dropInsScript,
 			args:     unitsWritten,
 			evaluate: judgeDropIns,
 		},
@@ -80,27 +69,7 @@ grep -s -H -E "^[[:blank:]]*install[[:blank:]]+($names)[[:blank:]]+(/usr)?/bin/(
 			// iptables FORWARD chain, because kinstall adds its own rules there. It also skips a
 			// chain that accepts more than replies and pings, because that chain may accept pod
 			// traffic. On a running cluster, the network check pods test connectivity instead.
-			Script: beforeInstall + `own=nft
-case $(iptables -V) in *legacy*) own=legacy ;; esac
-nft list chains | while read -r kind a b rest; do
-	case "$kind $a" in
-	table*) table="$a $b" ;;
-	chain*) chain=$a ;;
-	"type filter")
-		case "$own $table $chain/$b $rest" in
-		"nft ip filter FORWARD/"*) ;;
-		*" ip "*"/hook forward "*"policy drop;"* | *" inet "*"/hook forward "*"policy drop;"*)
-			nft list chain $table "$chain" | grep -E 'accept|jump|goto|vmap|queue' | sed -E '/ct state|icmp/{/new|tcp|udp/!d}' | grep -q . || echo "$table $chain"
-			;;
-		esac
-		;;
-	esac
-done
-if [ "$own" = nft ] && grep -qsx filter /proc/net/ip_tables_names; then
-	rules=$(iptables-legacy -S FORWARD) && case $rules in
-	*'-P FORWARD DROP'*) printf '%s\n' "$rules" | grep -e ' -j ' | grep -q -v -E 'ESTABLISHED|icmp|-j (DROP|REJECT)' || echo legacy ;;
-	esac
-fi`,
+			Script: beforeInstall + forwardingScript,
 			evaluate: func(p *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 				pods := p.Inventory.Cluster.PodCIDR
 				var found []model.Problem
@@ -160,3 +129,9 @@ func judgeDropIns(_ *model.Index, host inventory.Host, lines []string, _ fact.Ho
 	}
 	return found
 }
+
+//go:embed drop_ins.sh
+var dropInsScript string
+
+//go:embed forwarding.sh
+var forwardingScript string

@@ -2,7 +2,7 @@ package drain
 
 import (
 	"context"
-	"fmt"
+	_ "embed"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -30,19 +30,8 @@ func Reconfigure(ctx context.Context, f *fleet.Fleet, d plan.Drain, from, to []b
 // title. For HAProxy, the old process listens until the new process has started to listen. This
 // handover takes milliseconds and can't be detected, so the script sleeps for one second.
 func reloadScript(unit string) string {
-	return fmt.Sprintf(`main=$(systemctl show -p MainPID -- %[1]s | sed -n 's/^MainPID=//p')
-before=
-for pid in $(cat "/proc/$main/task/$main/children" 2>/dev/null || true); do
-	if grep -aqs '^nginx: worker process' "/proc/$pid/cmdline"; then before="$before $pid"; fi
-done
-systemctl reload -- %[1]s
-if [ "$(cat "/proc/$main/comm" 2>/dev/null || true)" = haproxy ]; then sleep 1; fi
-tries=0
-for pid in $before; do
-	while [ "$tries" -lt 100 ] && grep -aqs '^nginx: worker process' "/proc/$pid/cmdline" && ! grep -aqs 'shutting down' "/proc/$pid/cmdline"; do
-		sleep 0.05
-		tries=$((tries + 1))
-	done
-done
-`, shell.Quote(unit))
+	return shell.Set("unit", unit) + reloadAndWait
 }
+
+//go:embed reload.sh
+var reloadAndWait string

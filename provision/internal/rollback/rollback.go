@@ -4,6 +4,7 @@ package rollback
 
 import (
 	"context"
+	_ "embed"
 	"fmt"
 	"path"
 	"slices"
@@ -117,25 +118,8 @@ fi
 // last version that passed a health check, or the version from before the rolling update. If the
 // file did not exist before the update, the script deletes it.
 func restoreScript(file plan.KeptFile) string {
-	return fmt.Sprintf(`copied=%[1]s kept=
-if [ -e "$copied" ]; then kept=$(sha256sum < "$copied"); kept=${kept%%%% *}; fi
-now=
-if [ -f %[5]s ]; then now=$(sha256sum < %[5]s); now=${now%%%% *}; fi
-if [ -n "$kept" ] && { [ "$kept" = %[2]s ] || [ "$kept" = %[3]s ]; }; then
-	temporary %[4]s; tmp=$made
-	cp -fp -- "$copied" "$tmp"
-	sync -- "$tmp"; mv -fT -- "$tmp" %[5]s; relabel %[5]s; sync -- %[6]s
-	tmp=
-elif [ -n "$now" ] && [ "$now" = %[2]s ]; then
-	: # the file is the last known good version, and the backup is older
-elif [ -z %[3]s ]; then
-	rm -f -- %[5]s
-else
-	echo "$copied is not a backup of the replaced file (SHA-256 ${kept:-none: the file is missing})" >&2
-	exit 1
-fi
-`, shell.Quote(BackupPath+file.Path), shell.Quote(file.Served), shell.Quote(file.Found),
-		shell.Quote(fleet.StagingDirectory(file.Path)), shell.Quote(file.Path), shell.Quote(path.Dir(file.Path)))
+	return shell.Set("copied", BackupPath+file.Path, "served", file.Served, "replaced", file.Found,
+		"staging", fleet.StagingDirectory(file.Path), "target", file.Path, "parent", path.Dir(file.Path)) + restoreFileScript
 }
 
 // RestartScripts returns the two scripts that restart a service during a rollback. One runs before
@@ -159,3 +143,6 @@ func RestartScripts(item plan.Item) (first, then string) {
 	}
 	return "", script
 }
+
+//go:embed restore.sh
+var restoreFileScript string

@@ -33,27 +33,8 @@ esac
 // Adopt inspects the images that have the wanted name, the name in the archive, or the image ID as
 // their name. The CRI plugin gives that third name to every image.
 func (containerd) Adopt(name, archived string, digests []string) string {
-	return fmt.Sprintf(`content() { ctr -n k8s.io content get "$1" 2>/dev/null || true; }
-identifies() { grep -q -F -e %[1]s; }
-same() { # MEDIA_TYPE DIGEST
-	if { echo "$2"; content "$2"; } | identifies; then return; fi
-	case $1 in *index* | *list*) ;; *) return 1 ;; esac
-	# A pulled image has an index, with one manifest for each platform.
-	for manifest in $(content "$2" | grep -o 'sha256:[0-9a-f]*'); do
-		if content "$manifest" | identifies; then return; fi
-	done
-	return 1
-}
-complete=$(%[2]scheck | awk '$4 == "complete" && $NF == "true" { print $1, $2, $3 }')
-for name in %[3]s; do
-	found=$(printf '%%s\n' "$complete" | awk -v name="$name" '$1 == name { print $2, $3 }')
-	if [ -n "$found" ] && same $found; then
-		if [ "$name" != %[4]s ]; then %[2]stag --force "$name" %[4]s >/dev/null; fi
-		%[5]s		echo "${found#* }"
-		break
-	fi
-done
-`, shell.Quote(strings.Join(digests, "\n")), ctr, shell.Join(name, archived, digests[0]), shell.Quote(name), pin(name))
+	return shell.Set("wanted", name, "archived", archived, "id", digests[0], "digests", strings.Join(digests, "\n")) +
+		"pin() {\n" + pin(name) + "}\n" + adoptScript
 }
 
 // Import uses --sync-fs where it exists, since containerd 2.1. It flushes before a layer is recorded.
@@ -116,3 +97,6 @@ done
 func (containerd) LimitCommands() string {
 	return `ctr() { timeout $((10 * ${timeout_factor:-1})) ctr "$@"; }` + "\n"
 }
+
+//go:embed adopt_containerd.sh
+var adoptScript string

@@ -3,6 +3,7 @@ package transfer
 
 import (
 	"context"
+	_ "embed"
 	"fmt"
 	"io"
 	"os"
@@ -121,26 +122,7 @@ func (s *Service) download(ctx context.Context, t *step.Task, url, sha256, name 
 // input is the certificate and key for mutual TLS with a mirror host. For a mirror, the script
 // bypasses proxies. It also retries, because the mirror may still be starting.
 func DownloadScript(file, url, sha256 string) string {
-	return fmt.Sprintf(`umask 077
-file=%s url=%s pem=
-if [ "${kinstall_stdin-0}" -gt 0 ]; then
-	pem=$file.pem
-	trap 'rm -f -- "$pem"' EXIT
-	cat >"$pem"
-fi
-if command -v curl >/dev/null; then
-	[ -z "$pem" ] || set -- --noproxy '*' --retry 2 --retry-connrefused --cacert "$pem" --cert "$pem"
-	curl -fsSL --connect-timeout 10 --speed-limit 10000 --speed-time 30 "$@" -o "$file" -- "$url"
-elif command -v wget >/dev/null; then
-	[ -z "$pem" ] || set -- --no-proxy --tries 3 --retry-connrefused --ca-certificate "$pem" --certificate "$pem"
-	wget -nv --tries 1 --connect-timeout 10 --read-timeout 30 "$@" -O "$file" -- "$url"
-else
-	echo 'neither curl nor wget is installed' >&2
-	false
-fi && echo "%s  $file" | sha256sum --check --quiet >&2 && exit
-rm -f -- "$file"
-exit 1
-`, shell.Quote(file), shell.Quote(url), sha256)
+	return shell.Set("file", file, "url", url, "sha256", sha256) + downloadScript
 }
 
 // uploadOnce is one attempt of upload.
@@ -214,3 +196,6 @@ if [ "$got" != %[2]s ]; then echo "the upload has SHA-256 $got, expected "%[2]s"
 // File identifies a release file that a step transfers to its host: a binary, an image
 // archive or a bundled package repository.
 type File struct{ Location, SHA256 string }
+
+//go:embed download.sh
+var downloadScript string
