@@ -54,7 +54,7 @@ func RuntimeOf(inv *inventory.Inventory) RuntimeKind {
 			return r
 		}
 	}
-	return RuntimeKind{}
+	return runtimeKinds[0] // the default
 }
 
 // runtime adds a host's container runtime and the images of kinstall's own pods. The images are
