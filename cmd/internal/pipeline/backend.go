@@ -82,7 +82,7 @@ func SSHConfig(printNotice func(string)) *ssh.Config {
 	return config
 }
 
-// realFleet implements Fleet with a Fleet and an Executor.
+// realFleet implements Fleet over SSH.
 type realFleet struct {
 	*fleet.Fleet
 	releases  *release.Store

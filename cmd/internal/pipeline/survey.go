@@ -57,7 +57,7 @@ func PanicIn(observed plan.Observed) error {
 }
 
 // lockError converts an error from locking the hosts. If a majority of the hosts could not be
-// locked, the result has the exit code exitUnreachable. Any other error is returned unchanged.
+// locked, the result has the exit code exit.Unreachable. Any other error is returned unchanged.
 func lockError(err error) error {
 	var few *fleet.NoMajorityError
 	if errors.As(err, &few) {
