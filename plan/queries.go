@@ -18,7 +18,9 @@ import (
 func (p *Plan) Queries(host string) []fact.Query {
 	queries := p.planner().Queries(p.index(), host)
 	if h, ok := p.index().Host(host); ok {
-		return fact.Merge(queries, p.commandQueries(h))
+		if more := p.commandQueries(h); len(more) > 0 {
+			return fact.Merge(queries, more)
+		}
 	}
 	return queries
 }
