@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"crypto/tls"
+	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -12,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/e2e/components"
+	"github.com/kinstall/kinstall/plan/render"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // TestConformance runs the upstream Kubernetes conformance tests on the inventory that `kinstall
@@ -20,6 +23,19 @@ func TestConformance(t *testing.T) {
 	partOf(t, "conformance")
 	w := starterWorld(t)
 	w.upstreamTests(t, components.ConformanceImages(), "--procs", "8", "--focus", `\[Conformance\]`)
+
+	// Some tests pull an image again, which gives it the registry's manifest. Nothing else may differ.
+	r := w.mustRun(t, "plan", "-json", w.inventory)
+	var doc render.Document
+	if err := json.Unmarshal([]byte(r.stdout), &doc); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range doc.Changes {
+		if c.ID.Kind() != resource.KindImage {
+			t.Errorf("the tests left a change: %s of %s", c.ID, c.Host)
+		}
+	}
+	w.apply(t)
 	w.unchanged(t)
 }
 
