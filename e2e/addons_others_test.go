@@ -35,8 +35,8 @@ spec:
 		risk, after string
 	}{
 		{3, "", "data-db-0 data-db-1 data-db-2"},
-		{1, deletes + "data-db-1, PersistentVolumeClaim db/data-db-2 hint", "data-db-0"},
-		{0, deletes + "data-db-0 hint", ""},
+		{1, deletes + "data-db-1, PersistentVolumeClaim db/data-db-2 [dependents-deleted]", "data-db-0"},
+		{0, deletes + "data-db-0 [dependents-deleted]", ""},
 	} {
 		if w.setAddons(t); c.replicas > 0 {
 			w.setAddons(t, w.chart(t, "db", template, fmt.Sprintf("values = { replicas = %d }", c.replicas), `timeout = "5s"`))
