@@ -59,9 +59,9 @@ linters:
         - fmt.Fprintf
         - fmt.Fprintln
         # They return what they change, which is a diagnostic and so an error.
-        - (*github.com/kinstall/kinstall/plan/inventory.problem).advise
-        - (*github.com/kinstall/kinstall/plan/inventory.problem).from
-        - (*github.com/kinstall/kinstall/plan/inventory.problem).secret
+        - (*github.com/kinstall/kinstall/plan/inventory/internal/problem.Problem).Advise
+        - (*github.com/kinstall/kinstall/plan/inventory/internal/problem.Problem).From
+        - (*github.com/kinstall/kinstall/plan/inventory/internal/problem.Problem).Secret
     gosec:
       excludes:
         - G204 # running a program is what the lab and the tests do; arguments are never a shell's

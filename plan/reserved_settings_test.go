@@ -75,7 +75,7 @@ func TestReservedFlagsCannotBeOverridden(t *testing.T) {
 	}
 	lists := map[string]string{"api_server": "kube-apiserver-1.36", "controller_manager": "kube-controller-manager-1.36", "scheduler": "kube-scheduler-1.36", "kubelet": "kubelet-1.36", "etcd": "etcd-3.6"}
 	for block, free := range overridable {
-		list, err := os.ReadFile("inventory/flags/" + lists[block] + ".txt")
+		list, err := os.ReadFile("inventory/internal/upstream/flags/" + lists[block] + ".txt")
 		if err != nil {
 			t.Fatal(err)
 		}

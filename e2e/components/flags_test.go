@@ -62,7 +62,7 @@ func TestFlags(t *testing.T) {
 			t.Fatalf("%s %s: only %s", list, version, names)
 		}
 		file := list + "-" + strings.Join(strings.Split(version, ".")[:2], ".") + ".txt"
-		if err := os.WriteFile(filepath.Join("../../plan/inventory/flags", file), []byte(strings.Join(names, "\n")+"\n"), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join("../../plan/inventory/internal/upstream/flags", file), []byte(strings.Join(names, "\n")+"\n"), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}

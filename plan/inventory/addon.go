@@ -1,11 +1,16 @@
 package inventory
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/hashicorp/hcl/v2"
+	"github.com/zclconf/go-cty/cty"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // Addon is an `addon "NAME"` block: manifests, a Helm release, or both.
@@ -31,111 +36,176 @@ type Addon struct {
 // RemovedAddon is a `removed "NAME"` block: kinstall forgets that add-on, and deletes nothing.
 type RemovedAddon struct{ Name string }
 
-func removedBlock() *block {
-	return &block{
-		name:    "removed",
-		doc:     "Replaces an `addon` block. kinstall forgets the add-on, and leaves its objects and its Helm history in the cluster. See [GitOps with Flux or Argo CD](../guides/gitops.md).",
-		many:    true,
-		unique:  true,
-		label:   &label{name: "NAME", doc: "The add-on's name.", kind: text("name", dnsLabel)},
-		field:   "RemovedAddons",
-		example: `removed "ingress" {}`,
+func removedBlock() *schema.Block {
+	return &schema.Block{
+		Name:    "removed",
+		Doc:     "Replaces an `addon` block. kinstall forgets the add-on, and leaves its objects and its Helm history in the cluster. See [GitOps with Flux or Argo CD](../guides/gitops.md).",
+		Many:    true,
+		Unique:  true,
+		Label:   &schema.Label{Name: "NAME", Doc: "The add-on's name.", Kind: schema.Text("name", schema.DNSLabel)},
+		Field:   "RemovedAddons",
+		Example: `removed "ingress" {}`,
 	}
 }
 
-func addonBlock() *block {
-	return &block{
-		name:   "addon",
-		doc:    "Objects from your own manifests, a Helm release, or both. Plans show their changes as a diff. See [Add-ons](../guides/addons.md).",
-		many:   true,
-		unique: true,
-		label: &label{name: "NAME", doc: "The add-on's name in plans, and the name of its Helm release.",
-			kind: text("name", dnsLabel)},
-		field: "Addons",
-		example: `addon "metrics" {
+func addonBlock() *schema.Block {
+	return &schema.Block{
+		Name:   "addon",
+		Doc:    "Objects from your own manifests, a Helm release, or both. Plans show their changes as a diff. See [Add-ons](../guides/addons.md).",
+		Many:   true,
+		Unique: true,
+		Label: &schema.Label{Name: "NAME", Doc: "The add-on's name in plans, and the name of its Helm release.",
+			Kind: schema.Text("name", schema.DNSLabel)},
+		Field: "Addons",
+		Example: `addon "metrics" {
   manifests = ["addons/metrics-server.yaml"]
 }`,
-		attrs: []attr{
-			{name: "manifests", kind: listOf("paths and URLs", false, env.manifestSource),
-				doc:     "Files with objects in YAML or JSON, folders of such files, kustomizations, or `https://HOST/PATH@sha256:HEX`. kinstall applies Namespaces and CRDs first, and then the other objects in the listed order.",
-				example: `["addons/metrics-server.yaml"]`},
-			{name: "chart", kind: written("path or URL", env.chartSource),
-				doc:     "A Helm chart: the `.tgz` that `helm pull` downloads, a folder, `https://HOST/PATH@sha256:HEX` or `oci://REGISTRY/CHART:VERSION@sha256:HEX`.",
-				example: `"addons/ingress-nginx-4.13.0.tgz"`},
-			{name: "namespace", kind: text("name", dnsLabel), computed: "`default`",
-				doc:     "The release's namespace. It is created if it does not exist.",
-				example: `"ingress"`},
-			{name: "values", kind: chartValues(),
-				doc:     "Values for the chart, as in a `values.yaml`. They override those of `values_files`. `null` deletes a default value of the chart.",
-				example: `{ controller = { kind = "DaemonSet" } }`},
-			{name: "values_files", kind: pathList(),
-				doc:     "Values files for the chart, as with `helm install -f`. Later files override earlier ones.",
-				example: `["addons/ingress-values.yaml"]`},
-			{name: "images", kind: list("images", taggedImage, false),
-				doc:     "Images that kinstall imports on all nodes, so that the nodes need no registry. `kinstall bundle` includes them.",
-				example: `["registry.k8s.io/metrics-server/metrics-server:v0.8.0"]`},
-			{name: "after", kind: list("names of add-ons", dnsLabel, false),
-				doc:     "Other add-ons whose pods must be ready before this add-on is applied, for example because they provide CRDs or webhooks. They must be defined earlier in the inventory.",
-				example: `["cert-manager"]`},
-			{name: "timeout", kind: duration(time.Second), fallback: `"5m"`,
-				doc:     "How long apply waits for the add-on's CRDs, hooks, pods or finalizers. If you set a shorter `-step-timeout`, that limit applies instead.",
-				example: `"15m"`},
-			{name: "install_once", kind: boolean(),
-				doc:     "Install the add-on if it is missing, and then leave it alone. It causes no drift, and removing its block deletes nothing.",
-				example: `true`},
-			{name: "ignore_changes", kind: ignoredFields(),
-				doc:     "Fields that a controller owns, by `KIND` or `KIND/NAME`. kinstall sets them only when it creates the object. See [Fields that a controller owns](../guides/addons.md#fields-that-a-controller-owns).",
-				example: `{ "Deployment/web" = ["spec.replicas"] }`},
+		Attrs: []schema.Attr{
+			{Name: "manifests", Kind: schema.ListOf("paths and URLs", false, manifestSource),
+				Doc:     "Files with objects in YAML or JSON, folders of such files, kustomizations, or `https://HOST/PATH@sha256:HEX`. kinstall applies Namespaces and CRDs first, and then the other objects in the listed order.",
+				Example: `["addons/metrics-server.yaml"]`},
+			{Name: "chart", Kind: schema.Parsed("path or URL", chartSource),
+				Doc:     "A Helm chart: the `.tgz` that `helm pull` downloads, a folder, `https://HOST/PATH@sha256:HEX` or `oci://REGISTRY/CHART:VERSION@sha256:HEX`.",
+				Example: `"addons/ingress-nginx-4.13.0.tgz"`},
+			{Name: "namespace", Kind: schema.Text("name", schema.DNSLabel), Computed: "`default`",
+				Doc:     "The release's namespace. It is created if it does not exist.",
+				Example: `"ingress"`},
+			{Name: "values", Kind: schema.ChartValues(),
+				Doc:     "Values for the chart, as in a `values.yaml`. They override those of `values_files`. `null` deletes a default value of the chart.",
+				Example: `{ controller = { kind = "DaemonSet" } }`},
+			{Name: "values_files", Kind: schema.PathList(),
+				Doc:     "Values files for the chart, as with `helm install -f`. Later files override earlier ones.",
+				Example: `["addons/ingress-values.yaml"]`},
+			{Name: "images", Kind: schema.List("images", taggedImage, false),
+				Doc:     "Images that kinstall imports on all nodes, so that the nodes need no registry. `kinstall bundle` includes them.",
+				Example: `["registry.k8s.io/metrics-server/metrics-server:v0.8.0"]`},
+			{Name: "after", Kind: schema.List("names of add-ons", schema.DNSLabel, false),
+				Doc:     "Other add-ons whose pods must be ready before this add-on is applied, for example because they provide CRDs or webhooks. They must be defined earlier in the inventory.",
+				Example: `["cert-manager"]`},
+			{Name: "timeout", Kind: schema.Duration(time.Second), Fallback: `"5m"`,
+				Doc:     "How long apply waits for the add-on's CRDs, hooks, pods or finalizers. If you set a shorter `-step-timeout`, that limit applies instead.",
+				Example: `"15m"`},
+			{Name: "install_once", Kind: schema.Boolean(),
+				Doc:     "Install the add-on if it is missing, and then leave it alone. It causes no drift, and removing its block deletes nothing.",
+				Example: `true`},
+			{Name: "ignore_changes", Kind: ignoredFields(),
+				Doc:     "Fields that a controller owns, by `KIND` or `KIND/NAME`. kinstall sets them only when it creates the object. See [Fields that a controller owns](../guides/addons.md#fields-that-a-controller-owns).",
+				Example: `{ "Deployment/web" = ["spec.replicas"] }`},
 		},
 	}
 }
 
-// The method addons validates the addon blocks. The attribute `after` may name only add-ons that
+// addons validates the addon blocks. The attribute `after` may name only add-ons that
 // are declared earlier in the file, so add-ons can't wait for each other in a cycle.
 func (r *rules) addons() {
 	var above []string
 	for _, a := range r.inv.Addons {
-		if !r.good(&a.Name) {
+		if !r.Good(&a.Name) {
 			return // an `after` list may name this add-on, so further checks could report false errors
 		}
 		if r.rolesKnown() && r.standalone() {
-			r.report(addonWithoutCluster.at(r.subject(&a.Name, a), "No host is a node of Kubernetes, and %q is an add-on.", a.Name))
+			r.Report(problem.AddonWithoutCluster.At(r.Subject(&a.Name, a), "No host is a node of Kubernetes, and %q is an add-on.", a.Name))
 		}
 		switch {
-		case !r.good(&a.Manifests, &a.Chart):
+		case !r.Good(&a.Manifests, &a.Chart):
 		case a.Chart == "" && len(a.Manifests) == 0:
-			r.report(missingAttribute.at(r.subject(&a.Name, a), "The add-on %q has neither manifests nor a chart.", a.Name).
-				advise("Name files with objects, like manifests = [\"addons/%s.yaml\"], or a Helm chart.", a.Name))
+			r.Report(problem.MissingAttribute.At(r.Subject(&a.Name, a), "The add-on %q has neither manifests nor a chart.", a.Name).
+				Advise("Name files with objects, like manifests = [\"addons/%s.yaml\"], or a Helm chart.", a.Name))
 		case a.Chart == "" && (a.Namespace != "" || len(a.Values)+len(a.ValuesFiles) > 0):
-			r.report(missingAttribute.at(r.subject(&a.Name, a), "The add-on %q has a namespace or values for a chart, and no chart.", a.Name).
-				advise("Name the chart. Manifests say the namespace themselves."))
+			r.Report(problem.MissingAttribute.At(r.Subject(&a.Name, a), "The add-on %q has a namespace or values for a chart, and no chart.", a.Name).
+				Advise("Name the chart. Manifests say the namespace themselves."))
 		}
 		for i, name := range a.After {
-			if r.good(&a.After) && !slices.Contains(above, name) {
-				diag := unknownAddon.at(r.subject(&a.After, a, i), "There is no add-on %q above this one.", name)
+			if r.Good(&a.After) && !slices.Contains(above, name) {
+				diag := problem.UnknownAddon.At(r.Subject(&a.After, a, i), "There is no add-on %q above this one.", name)
 				if len(above) > 0 {
-					diag.advise("Above it are: %s.", strings.Join(above, ", "))
+					diag.Advise("Above it are: %s.", strings.Join(above, ", "))
 				}
-				r.report(diag)
+				r.Report(diag)
 			}
 		}
 		above = append(above, a.Name)
 	}
 	for _, removed := range r.inv.RemovedAddons {
-		if r.good(&removed.Name) && slices.Contains(above, removed.Name) {
-			r.report(removedAddonDefined.at(r.subject(&removed.Name, removed), "The add-on %q has both an addon block and a removed block.", removed.Name))
+		if r.Good(&removed.Name) && slices.Contains(above, removed.Name) {
+			r.Report(problem.RemovedAddonDefined.At(r.Subject(&removed.Name, removed), "The add-on %q has both an addon block and a removed block.", removed.Name))
 		}
 	}
 }
 
 // taggedImage accepts only image references with a tag. An imported archive does not keep the
 // image's registry digest, so pods could not find the image by digest.
-func taggedImage(s string) *problem {
-	if problem := imageReference(s); problem != nil {
+func taggedImage(s string) *problem.Problem {
+	if problem := schema.ImageReference(s); problem != nil {
 		return problem
 	}
 	if _, tag, _ := strings.Cut(s[strings.LastIndexByte(s, '/'):], ":"); tag == "" || strings.Contains(s, "@") {
-		return problemf(invalidText, "%s names no version by a tag.", quote(s)).advise("Write it as the manifest does, like \"ghcr.io/example/app:1.2\"; one with a digest can only come from its registry.")
+		return problem.InvalidText.New("%s names no version by a tag.", problem.Quote(s)).Advise("Write it as the manifest does, like \"ghcr.io/example/app:1.2\"; one with a digest can only come from its registry.")
 	}
 	return nil
+}
+
+// IgnoredFields returns the paths in `ignore_changes` that apply to an object. Each element of a
+// path is a key, a list index, or "*" for all keys or elements.
+func (a *Addon) IgnoredFields(kind, name string) [][]string {
+	var paths [][]string
+	for _, text := range slices.Concat(a.IgnoreChanges[kind], a.IgnoreChanges[kind+"/"+name]) {
+		paths = append(paths, fieldPath(text))
+	}
+	return paths
+}
+
+var (
+	objectSelector = regexp.MustCompile(`^[A-Z][A-Za-z0-9]*(/[^/\s*]+)?$`)
+	validFieldPath = regexp.MustCompile(`^[\w-]+(\.[\w-]+|\[[^\s\[\]"']+\])*$`)
+	pathElement    = regexp.MustCompile(`([\w-]+)|\[([^\]]+)\]`)
+)
+
+func fieldPath(text string) []string {
+	var path []string
+	for _, match := range pathElement.FindAllStringSubmatch(text, -1) {
+		path = append(path, match[1]+match[2])
+	}
+	return path
+}
+
+func ignoredField(text string) *problem.Problem {
+	if !validFieldPath.MatchString(text) {
+		return problem.InvalidText.New("%s is not the path of a field.", problem.Quote(text)).
+			Advise(`Write it like "spec.replicas", "webhooks[*].failurePolicy" or "metadata.annotations[example.com/owner]".`)
+	}
+	if path := fieldPath(text); path[0] == "apiVersion" || path[0] == "kind" || path[0] == "metadata" && (len(path) == 1 || path[1] != "labels" && path[1] != "annotations") {
+		return problem.InvalidText.New("%s can't be ignored, because it identifies the object.", problem.Quote(text)).Advise("In metadata, you can ignore labels and annotations.")
+	}
+	return nil
+}
+
+// ignoredFields returns the attribute type of `ignore_changes`.
+func ignoredFields() schema.Kind {
+	return schema.Kind{
+		Name: "map of field lists",
+		Want: cty.Map(cty.List(cty.String)),
+		Set: func(_ schema.Env, v cty.Value, dst any) (problems []*problem.Problem) {
+			all := map[string][]string{}
+			for it := v.ElementIterator(); it.Next(); {
+				k, list := it.Element()
+				var fields []string
+				var found []*problem.Problem
+				if !objectSelector.MatchString(k.AsString()) {
+					found = schema.One(problem.InvalidText.New("%s is neither KIND nor KIND/NAME.", problem.Quote(k.AsString())).Advise(`Write it like "Deployment" or "Deployment/web".`))
+				} else if !list.IsNull() {
+					found = schema.SetList(list, &fields, false, func(_ int, s string) (string, *problem.Problem) { return s, ignoredField(s) })
+					all[k.AsString()] = fields
+				}
+				for _, f := range found {
+					f.Path = append([]any{k.AsString()}, f.Path...)
+				}
+				problems = append(problems, found...)
+			}
+			if len(all) > 0 {
+				*dst.(*map[string][]string) = all
+			}
+			return problems
+		},
+	}
 }

@@ -3,10 +3,14 @@ package inventory
 import (
 	"maps"
 	"net/url"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // Artifacts is the `artifacts` block: where binaries and images come from.
@@ -33,50 +37,50 @@ type Artifacts struct {
 // MirrorPort is where mirror hosts listen.
 const MirrorPort = 10270
 
-func artifactsBlock() *block {
-	return &block{
-		name: "artifacts",
-		doc:  "The source of binaries and images. kinstall verifies the SHA-256 of each artifact before it uses it.",
-		example: `artifacts {
+func artifactsBlock() *schema.Block {
+	return &schema.Block{
+		Name: "artifacts",
+		Doc:  "The source of binaries and images. kinstall verifies the SHA-256 of each artifact before it uses it.",
+		Example: `artifacts {
   source = "https://mirror.example.com/kinstall"
   images = { "registry.example/app:1" = "images/app.tar" }
   sha256 = {
     kubelet = "4d6ac1c2b5ff2fbd64c3d1a7f8fc87e9b1d9a3e9bf3a2d5a3f29cbbd0f37bb7c"
   }
 }`,
-		attrs: []attr{
-			{name: "source", kind: artifactSource(), computed: "the official locations",
-				doc:     "A local directory, a file:// URL, or the https:// URL of a mirror. A mirror stores each file under the HOST/PATH of its official URL. `wget -x` creates this layout.",
-				example: `"https://mirror.example.com/kinstall"`},
-			{name: "ca_file", kind: filePath(), computed: "the system's CAs",
-				doc:     "CA certificates (PEM) that verify an https source.",
-				example: `"mirror-ca.pem"`},
-			{name: "hosts_download", kind: boolean(), fallback: `false`,
-				doc:     "If `true`, each host downloads binaries itself instead of receiving them from your workstation over SSH. This helps if your connection is slow. If a host can't download a binary, kinstall uploads it. Images from registries always come through your workstation.",
-				example: "true"},
-			{name: "mirror_hosts", kind: list("host names", hostName, false),
-				doc:     "Hosts that act as a download cache. They receive each file once per apply, and serve it to the other hosts over TLS on port 10270. See [Large sites](../guides/air-gapped.md#large-sites).",
-				example: `["shaolin"]`},
-			{name: "sha256", kind: textMap("map of digests", artifactName, digest),
-				doc:     "Pinned digests by artifact name: `kubelet`, `etcd`, `image/pause`, or `image/REFERENCE` for other images. They override the source's checksum files. An unknown name is an error.",
-				example: `{ kubelet = "4d6ac1c2b5ff2fbd64c3d1a7f8fc87e9b1d9a3e9bf3a2d5a3f29cbbd0f37bb7c" }`},
-			{name: "images", kind: imageMap(),
-				doc:     "Additional image archives to import on every node, by image reference. Paths are relative to the inventory.",
-				example: `{ "registry.example/app:1" = "images/app.tar" }`},
+		Attrs: []schema.Attr{
+			{Name: "source", Kind: artifactSource(), Computed: "the official locations",
+				Doc:     "A local directory, a file:// URL, or the https:// URL of a mirror. A mirror stores each file under the HOST/PATH of its official URL. `wget -x` creates this layout.",
+				Example: `"https://mirror.example.com/kinstall"`},
+			{Name: "ca_file", Kind: schema.FilePath(), Computed: "the system's CAs",
+				Doc:     "CA certificates (PEM) that verify an https source.",
+				Example: `"mirror-ca.pem"`},
+			{Name: "hosts_download", Kind: schema.Boolean(), Fallback: `false`,
+				Doc:     "If `true`, each host downloads binaries itself instead of receiving them from your workstation over SSH. This helps if your connection is slow. If a host can't download a binary, kinstall uploads it. Images from registries always come through your workstation.",
+				Example: "true"},
+			{Name: "mirror_hosts", Kind: schema.List("host names", schema.HostName, false),
+				Doc:     "Hosts that act as a download cache. They receive each file once per apply, and serve it to the other hosts over TLS on port 10270. See [Large sites](../guides/air-gapped.md#large-sites).",
+				Example: `["shaolin"]`},
+			{Name: "sha256", Kind: schema.TextMap("map of digests", artifactName, schema.Digest),
+				Doc:     "Pinned digests by artifact name: `kubelet`, `etcd`, `image/pause`, or `image/REFERENCE` for other images. They override the source's checksum files. An unknown name is an error.",
+				Example: `{ kubelet = "4d6ac1c2b5ff2fbd64c3d1a7f8fc87e9b1d9a3e9bf3a2d5a3f29cbbd0f37bb7c" }`},
+			{Name: "images", Kind: schema.ImageMap(),
+				Doc:     "Additional image archives to import on every node, by image reference. Paths are relative to the inventory.",
+				Example: `{ "registry.example/app:1" = "images/app.tar" }`},
 		},
 	}
 }
 
-// The method artifacts reports unknown names in artifacts.mirror_hosts and artifacts.sha256.
+// artifacts reports unknown names in artifacts.mirror_hosts and artifacts.sha256.
 // Without this check, the digest for a misspelled artifact name would be silently ignored.
 func (r *rules) artifacts() {
 	a := &r.inv.Artifacts
-	if r.good(&a.MirrorHosts) {
+	if r.Good(&a.MirrorHosts) {
 		for i, name := range a.MirrorHosts {
 			r.lookUp(name, &a.MirrorHosts, a, i)
 		}
 	}
-	if !r.good(&a.SHA256, &a.Images) {
+	if !r.Good(&a.SHA256, &a.Images) {
 		return
 	}
 	names := releaseNames()
@@ -93,8 +97,8 @@ func (r *rules) artifacts() {
 		if slices.Contains(names, name) {
 			continue
 		}
-		diag := unknownChoice.at(r.subject(&a.SHA256, a, name), "There is no artifact %q.", name).advise("The artifacts are: %s.", strings.Join(names, ", "))
-		r.report(diag.suggest(name, names))
+		diag := problem.UnknownChoice.At(r.Subject(&a.SHA256, a, name), "There is no artifact %q.", name).Advise("The artifacts are: %s.", strings.Join(names, ", "))
+		r.Report(diag.Suggest(name, names))
 	}
 }
 
@@ -113,39 +117,87 @@ func releaseNames() []string {
 
 var nameForm = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*(/[A-Za-z0-9][A-Za-z0-9._-]*)*$`)
 
-func artifactName(s string) *problem {
-	if reference, ok := strings.CutPrefix(s, "image/"); ok && imageReference(reference) == nil {
+func artifactName(s string) *problem.Problem {
+	if reference, ok := strings.CutPrefix(s, "image/"); ok && schema.ImageReference(reference) == nil {
 		return nil
 	}
 	if !nameForm.MatchString(s) || strings.Contains(s, "..") {
-		return problemf(invalidText, "%s is not the name of an artifact, like \"kubelet\" or \"image/pause\".", quote(s))
+		return problem.InvalidText.New("%s is not the name of an artifact, like \"kubelet\" or \"image/pause\".", problem.Quote(s))
 	}
 	return nil
 }
 
-var digest = matching(`^[0-9a-f]{64}$`, invalidDigest, "is not a SHA-256: expected 64 lower-case hexadecimal digits.", "")
-
-func artifactSource() kind {
-	return written("path or URL", func(e env, s string) (string, *problem) {
+func artifactSource() schema.Kind {
+	return schema.Parsed("path or URL", func(e schema.Env, s string) (string, *problem.Problem) {
 		scheme, _, isURL := strings.Cut(s, "://")
 		if !isURL {
-			return e.resolvePath(s)
+			return e.ResolvePath(s)
 		}
 		u, err := url.Parse(s)
 		switch {
-		case err != nil || anyText(s) != nil:
+		case err != nil || schema.AnyText(s) != nil:
 			// Don't include err in the message: it quotes the URL, which might hold a password.
-			return "", problemf(invalidSource, "The value is not a URL.").secret()
+			return "", problem.InvalidSource.New("The value is not a URL.").Secret()
 		case u.User != nil:
-			return "", problemf(invalidSource, "The URL contains a user name or password.").secret().
-				advise("Keep credentials out of the inventory, which is meant for version control.")
+			return "", problem.InvalidSource.New("The URL contains a user name or password.").Secret().
+				Advise("Keep credentials out of the inventory, which is meant for version control.")
 		case scheme == "https" && u.Host != "" && u.RawQuery == "" && u.Fragment == "":
 		case scheme == "file" && (u.Host == "" || u.Host == "localhost") && filepath.IsAbs(u.Path):
 		case scheme == "http":
-			return "", problemf(invalidSource, "%s is not encrypted.", quote(s)).advise("Use https://.")
+			return "", problem.InvalidSource.New("%s is not encrypted.", problem.Quote(s)).Advise("Use https://.")
 		default:
-			return "", problemf(invalidSource, "%s is neither \"https://HOST/PATH\" nor \"file:///PATH\".", quote(s))
+			return "", problem.InvalidSource.New("%s is neither \"https://HOST/PATH\" nor \"file:///PATH\".", problem.Quote(s))
 		}
 		return strings.TrimRight(s, "/"), nil
 	})
+}
+
+// Remote is a manifest or chart to download: "https://HOST/PATH@sha256:HEX" or
+// "oci://REGISTRY/REPOSITORY:TAG@sha256:HEX". The digest selects the content, so the tag is
+// ignored.
+type Remote struct {
+	OCI      bool
+	Location string // HOST/PATH, or REGISTRY/REPOSITORY
+	SHA256   string
+}
+
+// ParseRemote parses an add-on's manifest or chart source. It returns false for a local path.
+func ParseRemote(s string) (r Remote, is bool) {
+	scheme, rest, is := strings.Cut(s, "://")
+	r.Location, r.SHA256, _ = strings.Cut(rest, "@sha256:")
+	if r.OCI = scheme == "oci"; r.OCI {
+		dir, last := path.Split(r.Location)
+		last, _, _ = strings.Cut(last, ":")
+		r.Location = dir + last
+	}
+	return r, is
+}
+
+func manifestSource(e schema.Env, s string) (string, *problem.Problem) {
+	if strings.HasPrefix(s, "oci://") {
+		return "", problem.InvalidSource.New("Only charts come from registries.").Secret().Advise("Write it as chart = \"oci://…\".")
+	}
+	return chartSource(e, s)
+}
+
+// chartSource validates the source of a Helm chart, which is a local path or a URL (see Remote). It
+// makes a local path absolute.
+func chartSource(e schema.Env, s string) (string, *problem.Problem) {
+	r, is := ParseRemote(s)
+	host, file, _ := strings.Cut(r.Location, "/")
+	switch {
+	case !is:
+		return e.ResolvePath(s)
+	case strings.Contains(host, "@") || strings.Contains(s, "?"):
+		return "", problem.InvalidSource.New("The URL has a user name, a password or a query.").Secret().
+			Advise("Keep credentials out of the inventory. kinstall uses those from `helm repo add`, `helm registry login` and `docker login`. You can also download the file and use its path.")
+	case !r.OCI && !strings.HasPrefix(s, "https://"), file == "", schema.AnyText(s) != nil, schema.ArtifactLocation(r.Location) != nil, strings.ContainsAny(s, `\#%`):
+		return "", problem.InvalidSource.New("%s is neither a path nor a plain URL with https:// or oci://.", problem.Quote(s)).
+			Advise("Write it like \"https://example.com/app.yaml@sha256:…\".")
+	case schema.Digest(r.SHA256) != nil && r.OCI:
+		return "", problem.InvalidDigest.New("%s does not end with its digest.", problem.Quote(s)).Advise("Add \"@sha256:…\" as `helm pull` prints it.")
+	case schema.Digest(r.SHA256) != nil:
+		return "", problem.InvalidDigest.New("%s does not end with its digest.", problem.Quote(s)).Advise("Add \"@sha256:\" and the digest that `curl -fsSL URL | sha256sum` prints.")
+	}
+	return s, nil
 }

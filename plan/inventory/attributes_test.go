@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/zclconf/go-cty/cty"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // textAttribute is an attribute or label that accepts user text.
@@ -19,20 +21,20 @@ type textAttribute struct {
 // plan read this list, and put user text into each attribute.
 func TestTextAttributes(t *testing.T) {
 	var all []textAttribute
-	var walk func(path []string, b *block)
-	walk = func(path []string, b *block) {
-		if b.name != "" {
-			path = append(path[:len(path):len(path)], b.name)
+	var walk func(path []string, b *schema.Block)
+	walk = func(path []string, b *schema.Block) {
+		if b.Name != "" {
+			path = append(path[:len(path):len(path)], b.Name)
 		}
-		if b.label != nil && b.label.kind.set != nil {
+		if b.Label != nil && b.Label.Kind.Set != nil {
 			all = append(all, textAttribute{Path: path, Shape: "text"})
 		}
-		for _, a := range b.attrs {
-			if a.refusal != nil {
+		for _, a := range b.Attrs {
+			if a.Refusal != nil {
 				continue
 			}
 			shapes := []string{}
-			switch want := a.kind.want; {
+			switch want := a.Kind.Want; {
 			case want == cty.NilType: // skip attributes without a fixed type, such as those of variable blocks
 			case want == cty.String:
 				shapes = []string{"text"}
@@ -44,14 +46,14 @@ func TestTextAttributes(t *testing.T) {
 				shapes = []string{"settings"}
 			}
 			for _, shape := range shapes {
-				all = append(all, textAttribute{Path: path, Labels: a.labels, Name: a.name, Shape: shape})
+				all = append(all, textAttribute{Path: path, Labels: a.Labels, Name: a.Name, Shape: shape})
 			}
 		}
-		for _, n := range b.blocks {
+		for _, n := range b.Blocks {
 			walk(path, n)
 		}
 	}
-	walk(nil, schema())
+	walk(nil, topLevel())
 	var lines []byte
 	for _, a := range all {
 		line, err := json.Marshal(a)

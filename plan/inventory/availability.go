@@ -1,6 +1,10 @@
 package inventory
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+)
 
 // singlePointsOfFailure warns about each machine whose failure alone would disrupt a cluster with
 // three or more control-plane nodes. Call it only for an inventory without errors. r.inv.Hosts and
@@ -13,12 +17,12 @@ func (r *rules) singlePointsOfFailure() {
 	r.singleListenerTargets()
 	r.singleWorkloadNode()
 	if members := r.with(RoleEtcd); len(members) < 3 {
-		r.report(singlePoint.at(r.of(members[0], &members[0].Roles), "If %s fails, etcd has no quorum and the API stops.", members[0].called()).
-			advise("Give three hosts the role \"etcd\"."))
+		r.Report(problem.SinglePoint.At(r.of(members[0], &members[0].Roles), "If %s fails, etcd has no quorum and the API stops.", members[0].called()).
+			Advise("Give three hosts the role \"etcd\"."))
 	}
 	if dns := &r.inv.DNS; dns.Replicas == 1 {
-		r.report(singlePoint.at(r.subject(&dns.Replicas, dns), "If the node of the only CoreDNS pod fails, pods can't resolve names for about 6 minutes.").
-			advise("Remove replicas, or set it to 2 or more."))
+		r.Report(problem.SinglePoint.At(r.Subject(&dns.Replicas, dns), "If the node of the only CoreDNS pod fails, pods can't resolve names for about 6 minutes.").
+			Advise("Remove replicas, or set it to 2 or more."))
 	}
 }
 
@@ -29,32 +33,32 @@ func (r *rules) singleEndpoint() {
 	const orLocal = " Or remove the load_balancer block and cluster.endpoint, so that each node runs its own load balancer."
 	c, lb := &r.inv.Cluster, r.inv.LoadBalancer
 	if len(lb.Hosts) == 1 {
-		r.report(singlePoint.at(r.subject(&lb.Hosts, lb), lost+"it runs the only load balancer.", r.named(lb.Hosts[0]).called()).
-			advise("Add a second host and a vip." + orLocal))
+		r.Report(problem.SinglePoint.At(r.Subject(&lb.Hosts, lb), lost+"it runs the only load balancer.", r.named(lb.Hosts[0]).called()).
+			Advise("Add a second host and a vip." + orLocal))
 		return
 	}
 	i := slices.IndexFunc(r.hosts, func(h *hostDecl) bool { return h.Address == c.Endpoint.Address })
 	if i < 0 {
 		return
 	}
-	h, at := r.hosts[i], r.subject(&c.Endpoint, c)
+	h, at := r.hosts[i], r.Subject(&c.Endpoint, c)
 	switch {
 	case r.inv.BalancesLocally():
 		// Don't warn about the default endpoint, even if the inventory sets it explicitly, as the
 		// output of Resolved does. Kubeconfigs have a context for each control-plane node, so users
 		// can switch to another node.
 		if c.Endpoint != endpointAt(r.with(RoleMaster)[0].Address, APIPort) {
-			r.report(singlePoint.at(at, "If %s fails, users of the endpoint %q can't reach the API.", h.called(), c.Endpoint).
-				advise("Use your own load balancer, or a DNS name with the addresses of all control-plane nodes, and add it to cert_sans. Or remove endpoint, and use the kubeconfig's context of another control-plane node after a failure."))
+			r.Report(problem.SinglePoint.At(at, "If %s fails, users of the endpoint %q can't reach the API.", h.called(), c.Endpoint).
+				Advise("Use your own load balancer, or a DNS name with the addresses of all control-plane nodes, and add it to cert_sans. Or remove endpoint, and use the kubeconfig's context of another control-plane node after a failure."))
 		}
 	case !r.inv.Balances(h.Name) || c.Endpoint.Port != lb.Port:
 		// The endpoint is a single API server, and endpointListens has already warned about that.
 	case lb.VirtualAddress.IsValid():
-		r.report(singlePoint.at(at, lost+"the endpoint points to that host instead of the virtual IP.", h.called()).
-			advise("Remove endpoint, or write %q.", endpointAt(lb.VirtualAddress, lb.Port)))
+		r.Report(problem.SinglePoint.At(at, lost+"the endpoint points to that host instead of the virtual IP.", h.called()).
+			Advise("Remove endpoint, or write %q.", endpointAt(lb.VirtualAddress, lb.Port)))
 	default:
-		r.report(singlePoint.at(r.subject(&lb.Hosts, lb), lost+"without a vip, they connect only to that load balancer.", h.called()).
-			advise("Add a vip." + orLocal))
+		r.Report(problem.SinglePoint.At(r.Subject(&lb.Hosts, lb), lost+"without a vip, they connect only to that load balancer.", h.called()).
+			Advise("Add a vip." + orLocal))
 	}
 }
 
@@ -62,8 +66,8 @@ func (r *rules) singleEndpoint() {
 func (r *rules) singleListenerTargets() {
 	for _, l := range r.inv.LoadBalancer.Listeners {
 		if h := r.only(l.Takes); h != nil {
-			r.report(singlePoint.at(r.subject(l, l), "If %s fails, the listener %q has no target.", h.called(), l.Name).
-				advise("Give a second host the listener's roles and labels."))
+			r.Report(problem.SinglePoint.At(r.Subject(l, l), "If %s fails, the listener %q has no target.", h.called(), l.Name).
+				Advise("Give a second host the listener's roles and labels."))
 		}
 	}
 }
@@ -74,12 +78,12 @@ func (r *rules) singleWorkloadNode() {
 		return h.State == StateActive && !slices.ContainsFunc(h.Taints, func(t Taint) bool { return t.Effect != "PreferNoSchedule" })
 	})
 	if h != nil {
-		r.report(singlePoint.at(r.of(h, &h.Roles), "If %s fails, its pods can't move: all other nodes are tainted, cordoned or drained.", h.called()).
-			advise("Add a worker, or set taints = [] on the control-plane nodes."))
+		r.Report(problem.SinglePoint.At(r.of(h, &h.Roles), "If %s fails, its pods can't move: all other nodes are tainted, cordoned or drained.", h.called()).
+			Advise("Add a worker, or set taints = [] on the control-plane nodes."))
 	}
 }
 
-// The method `only` returns the host for which the given function returns true. It returns nil if
+// only returns the host for which the given function returns true. It returns nil if
 // there is no such host, or more than one.
 func (r *rules) only(matches func(Host) bool) *hostDecl {
 	i := slices.IndexFunc(r.inv.Hosts, matches)

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
 )
 
 func TestSinglePointsOfFailure(t *testing.T) {
@@ -74,7 +76,7 @@ host "b" {
 			}
 			var found []string
 			for _, diag := range diags {
-				if diag.Summary != singlePoint.summary {
+				if diag.Summary != problem.SinglePoint.Summary {
 					continue
 				}
 				found = append(found, diag.Detail+" "+Hint(diag))

@@ -1,8 +1,16 @@
 package inventory
 
 import (
+	"fmt"
 	"net/netip"
+	"slices"
+	"strings"
 	"time"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/access"
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
+	"github.com/kinstall/kinstall/plan/inventory/internal/upstream"
 )
 
 // Cluster is the `cluster "NAME"` block.
@@ -50,82 +58,82 @@ const (
 	HardeningBaseline = "baseline"
 )
 
-func clusterBlock() *block {
-	return &block{
-		name:     "cluster",
-		doc:      "Cluster-wide settings.",
-		required: true,
-		label: &label{name: "NAME", doc: "The cluster's name (an RFC 1123 label). It appears in certificates and kubeconfigs.",
-			kind: text("name", dnsLabel)},
-		example: `cluster "wuxia" {
+func clusterBlock() *schema.Block {
+	return &schema.Block{
+		Name:     "cluster",
+		Doc:      "Cluster-wide settings.",
+		Required: true,
+		Label: &schema.Label{Name: "NAME", Doc: "The cluster's name (an RFC 1123 label). It appears in certificates and kubeconfigs.",
+			Kind: schema.Text("name", schema.DNSLabel)},
+		Example: `cluster "wuxia" {
   version   = "1.37.3"
   endpoint  = "kubernetes.default.svc:8443"
   pod_cidr  = "10.244.0.0/16"
   cert_sans = ["api.example.com"]
 }`,
-		attrs: []attr{
-			{name: "version", kind: text("version", kubernetesVersion), required: true, kubernetes: true,
-				doc:     "Kubernetes version, without a leading v. It must be a patch release of a supported minor version.",
-				example: `"1.37.3"`},
-			{name: "endpoint", kind: endpoint(),
-				computed: "the load balancer's address and port; without a load balancer host, the first control-plane node's address and 6443 (required with exactly two control-plane nodes)",
-				doc:      "The address that API clients connect to. Users connect to it, and so do components on workers unless the load balancer is `local`. If HOST is a DNS name, kinstall adds it to /etc/hosts on every host in three cases: it is the name of a host, the cluster has a load balancer host, or the cluster has a single control-plane node and no load_balancer block. Otherwise the name must resolve on every host and be listed in cert_sans. You can't use a name that hosts need for something else (localhost, registries, proxies).",
-				example:  `"kubernetes.default.svc:8443"`},
-			{name: "pod_cidr", kind: prefix(), fallback: `"10.244.0.0/16"`,
-				doc: "The pod network. Every node gets a subnet of it. It must not overlap with the service network or with host addresses."},
-			{name: "pod_subnet_size", kind: number(1, 128), computed: "24, or 64 when pod_cidr is IPv6",
-				doc:     "Prefix length of each node's subnet of pod_cidr. It can exceed the prefix length of pod_cidr by at most 16.",
-				example: `24`},
-			{name: "service_cidr", kind: prefix(), fallback: `"10.96.0.0/12"`,
-				doc: "The service network, with 16 to 1,048,576 addresses. The API gets the first address, and cluster DNS the tenth."},
-			{name: "pod_cidr_v6", kind: prefixV6(), computed: "none (single-stack)",
-				doc:     "The IPv6 pod network of a dual-stack cluster. It also requires service_cidr_v6, and address_v6 on every host that runs containers. Set it when you create the cluster, because a node's pod subnets can't change.",
-				example: `"fd00:10:244::/56"`},
-			{name: "pod_subnet_size_v6", kind: number(1, 128), computed: "64 when there is a pod_cidr_v6",
-				doc:     "Prefix length of each node's subnet of pod_cidr_v6. It can exceed the prefix length of pod_cidr_v6 by at most 16.",
-				example: `64`},
-			{name: "service_cidr_v6", kind: prefixV6(),
-				doc:     "The IPv6 service network, with 16 to 1,048,576 addresses (/108 to /124).",
-				example: `"fd00:10:96::/112"`},
-			{name: "domain", kind: text("DNS domain", domainName), fallback: `"cluster.local"`,
-				doc: "DNS domain of services."},
-			{name: "cert_sans", kind: list("names and addresses", certName, false),
-				doc:     "Additional subject alternative names (SANs) for every API server certificate.",
-				example: `["api.example.com", "203.0.113.7"]`},
-			{name: "cert_validity", kind: duration(time.Hour), fallback: `"8760h"`,
-				doc: "Lifetime of certificates, at least one hour."},
-			{name: "cert_renew_before", kind: duration(time.Minute), fallback: `"720h"`,
-				doc: "Apply renews a certificate that has less than this time left before it expires."},
-			{name: "ca_validity", kind: duration(24 * time.Hour), fallback: `"87600h"`,
-				doc: "Lifetime of certificate authorities (CAs)."},
-			{name: "hardening", kind: choice(HardeningCIS, HardeningBaseline), fallback: quoted(HardeningCIS),
-				doc:     "`cis`: the controls of the CIS Kubernetes Benchmark that an installer can implement, including an audit log. `baseline`: only the controls that don't affect workloads or their owners. See [CIS benchmark](cis.md). Your own args and settings override both levels.",
-				example: quoted(HardeningBaseline)},
-			{name: "feature_gates", kind: textMap("map of bools", featureGate, oneOf("true", "false")),
-				doc:     "Feature gates for API servers, controller managers, schedulers, kubelets and kube-proxy. A component fails to start if it is given an unknown gate. Gates in a component's own args or settings take precedence.",
-				example: `{ InPlacePodVerticalScaling = true }`},
-			{name: "timeout_factor", kind: number(1, 100), fallback: `1`,
-				doc:     "Multiplies kinstall's [timeouts](../concepts/locks.md#timeouts). Raise it for slow hosts, such as a Raspberry Pi or an emulated machine. Changing it restarts nothing.",
-				example: `4`},
-			{name: "imported_from", kind: choice(ImportedFromKubeadm),
-				doc:     "The tool that installed the cluster. `kinstall import` sets it, and it allows apply to take over that tool's nodes. You can remove it after `kinstall import -finalize`. See [Migrate from kubeadm](../guides/migrate-from-kubeadm.md).",
-				example: quoted(ImportedFromKubeadm)},
+		Attrs: []schema.Attr{
+			{Name: "version", Kind: schema.Text("version", upstream.KubernetesVersion), Required: true, Kubernetes: true,
+				Doc:     "Kubernetes version, without a leading v. It must be a patch release of a supported minor version.",
+				Example: `"1.37.3"`},
+			{Name: "endpoint", Kind: endpoint(),
+				Computed: "the load balancer's address and port; without a load balancer host, the first control-plane node's address and 6443 (required with exactly two control-plane nodes)",
+				Doc:      "The address that API clients connect to. Users connect to it, and so do components on workers unless the load balancer is `local`. If HOST is a DNS name, kinstall adds it to /etc/hosts on every host in three cases: it is the name of a host, the cluster has a load balancer host, or the cluster has a single control-plane node and no load_balancer block. Otherwise the name must resolve on every host and be listed in cert_sans. You can't use a name that hosts need for something else (localhost, registries, proxies).",
+				Example:  `"kubernetes.default.svc:8443"`},
+			{Name: "pod_cidr", Kind: schema.Prefix(), Fallback: `"10.244.0.0/16"`,
+				Doc: "The pod network. Every node gets a subnet of it. It must not overlap with the service network or with host addresses."},
+			{Name: "pod_subnet_size", Kind: schema.Number(1, 128), Computed: "24, or 64 when pod_cidr is IPv6",
+				Doc:     "Prefix length of each node's subnet of pod_cidr. It can exceed the prefix length of pod_cidr by at most 16.",
+				Example: `24`},
+			{Name: "service_cidr", Kind: schema.Prefix(), Fallback: `"10.96.0.0/12"`,
+				Doc: "The service network, with 16 to 1,048,576 addresses. The API gets the first address, and cluster DNS the tenth."},
+			{Name: "pod_cidr_v6", Kind: schema.PrefixV6(), Computed: "none (single-stack)",
+				Doc:     "The IPv6 pod network of a dual-stack cluster. It also requires service_cidr_v6, and address_v6 on every host that runs containers. Set it when you create the cluster, because a node's pod subnets can't change.",
+				Example: `"fd00:10:244::/56"`},
+			{Name: "pod_subnet_size_v6", Kind: schema.Number(1, 128), Computed: "64 when there is a pod_cidr_v6",
+				Doc:     "Prefix length of each node's subnet of pod_cidr_v6. It can exceed the prefix length of pod_cidr_v6 by at most 16.",
+				Example: `64`},
+			{Name: "service_cidr_v6", Kind: schema.PrefixV6(),
+				Doc:     "The IPv6 service network, with 16 to 1,048,576 addresses (/108 to /124).",
+				Example: `"fd00:10:96::/112"`},
+			{Name: "domain", Kind: schema.Text("DNS domain", schema.DomainName), Fallback: `"cluster.local"`,
+				Doc: "DNS domain of services."},
+			{Name: "cert_sans", Kind: schema.List("names and addresses", schema.CertName, false),
+				Doc:     "Additional subject alternative names (SANs) for every API server certificate.",
+				Example: `["api.example.com", "203.0.113.7"]`},
+			{Name: "cert_validity", Kind: schema.Duration(time.Hour), Fallback: `"8760h"`,
+				Doc: "Lifetime of certificates, at least one hour."},
+			{Name: "cert_renew_before", Kind: schema.Duration(time.Minute), Fallback: `"720h"`,
+				Doc: "Apply renews a certificate that has less than this time left before it expires."},
+			{Name: "ca_validity", Kind: schema.Duration(24 * time.Hour), Fallback: `"87600h"`,
+				Doc: "Lifetime of certificate authorities (CAs)."},
+			{Name: "hardening", Kind: schema.Choice(HardeningCIS, HardeningBaseline), Fallback: schema.Quoted(HardeningCIS),
+				Doc:     "`cis`: the controls of the CIS Kubernetes Benchmark that an installer can implement, including an audit log. `baseline`: only the controls that don't affect workloads or their owners. See [CIS benchmark](cis.md). Your own args and settings override both levels.",
+				Example: schema.Quoted(HardeningBaseline)},
+			{Name: "feature_gates", Kind: schema.TextMap("map of bools", featureGate, schema.OneOf("true", "false")),
+				Doc:     "Feature gates for API servers, controller managers, schedulers, kubelets and kube-proxy. A component fails to start if it is given an unknown gate. Gates in a component's own args or settings take precedence.",
+				Example: `{ InPlacePodVerticalScaling = true }`},
+			{Name: "timeout_factor", Kind: schema.Number(1, 100), Fallback: `1`,
+				Doc:     "Multiplies kinstall's [timeouts](../concepts/locks.md#timeouts). Raise it for slow hosts, such as a Raspberry Pi or an emulated machine. Changing it restarts nothing.",
+				Example: `4`},
+			{Name: "imported_from", Kind: schema.Choice(ImportedFromKubeadm),
+				Doc:     "The tool that installed the cluster. `kinstall import` sets it, and it allows apply to take over that tool's nodes. You can remove it after `kinstall import -finalize`. See [Migrate from kubeadm](../guides/migrate-from-kubeadm.md).",
+				Example: schema.Quoted(ImportedFromKubeadm)},
 		},
 	}
 }
 
 func (d *decoder) completeCluster(c *Cluster) {
-	if !d.isSet(&c.PodSubnetSize) {
+	if !d.IsSet(&c.PodSubnetSize) {
 		c.PodSubnetSize = 24
-		if !d.good(&c.PodCIDR) {
-			d.bad[&c.PodSubnetSize] = true
+		if !d.Good(&c.PodCIDR) {
+			d.Bad[&c.PodSubnetSize] = true
 		} else if c.PodCIDR.Addr().Is6() {
 			c.PodSubnetSize = 64
 		}
 	}
-	if !d.isSet(&c.PodSubnetSizeV6) {
-		if !d.good(&c.PodCIDRv6) {
-			d.bad[&c.PodSubnetSizeV6] = true
+	if !d.IsSet(&c.PodSubnetSizeV6) {
+		if !d.Good(&c.PodCIDRv6) {
+			d.Bad[&c.PodSubnetSizeV6] = true
 		} else if c.PodCIDRv6.IsValid() {
 			c.PodSubnetSizeV6 = 64
 		}
@@ -134,14 +142,68 @@ func (d *decoder) completeCluster(c *Cluster) {
 
 func (r *rules) certificates() {
 	c := &r.inv.Cluster
-	if r.good(&c.CertValidity, &c.CertRenewBefore) && c.CertRenewBefore >= c.CertValidity {
-		r.report(renewWindow.at(r.eitherOf(&c.CertRenewBefore, &c.CertValidity), "Certificates are valid for %s, but are due for renewal %s before they expire.",
-			durationText(c.CertValidity), durationText(c.CertRenewBefore)))
+	if r.Good(&c.CertValidity, &c.CertRenewBefore) && c.CertRenewBefore >= c.CertValidity {
+		r.Report(problem.RenewWindow.At(r.eitherOf(&c.CertRenewBefore, &c.CertValidity), "Certificates are valid for %s, but are due for renewal %s before they expire.",
+			schema.DurationText(c.CertValidity), schema.DurationText(c.CertRenewBefore)))
 	}
-	if r.good(&c.CertValidity, &c.CAValidity) && c.CertValidity > c.CAValidity {
-		r.report(renewWindow.at(r.eitherOf(&c.CertValidity, &c.CAValidity), "Certificates would be valid for %s, but their CAs only for %s.",
-			durationText(c.CertValidity), durationText(c.CAValidity)))
+	if r.Good(&c.CertValidity, &c.CAValidity) && c.CertValidity > c.CAValidity {
+		r.Report(problem.RenewWindow.At(r.eitherOf(&c.CertValidity, &c.CAValidity), "Certificates would be valid for %s, but their CAs only for %s.",
+			schema.DurationText(c.CertValidity), schema.DurationText(c.CAValidity)))
 	}
 }
 
-var featureGate = matching(`^[A-Z][A-Za-z0-9]{0,62}$`, invalidText, "is not the name of a feature gate.", "Write it like \"InPlacePodVerticalScaling\".")
+var featureGate = schema.Matching(`^[A-Z][A-Za-z0-9]{0,62}$`, problem.InvalidText, "is not the name of a feature gate.", "Write it like \"InPlacePodVerticalScaling\".")
+
+// versions checks that the Kubernetes version is tested and maintained, and that it
+// supports the version of containerd.
+func (r *rules) versions() {
+	cluster, rt := &r.inv.Cluster, &r.inv.Runtime
+	release, ok := upstream.ReleaseOf(cluster.Version)
+	if !ok || !r.Good(&cluster.Version) {
+		return
+	}
+	at := r.Subject(&cluster.Version, cluster)
+	switch {
+	case release.Minor != MinorOf(cluster.Version):
+		r.Report(problem.UntestedVersion.At(at, "This release of kinstall knows Kubernetes up to %s. It installs %s with the defaults of %[1]s, and can't check flags, feature gates or admission plugins.", release.Minor, cluster.Version))
+	case strings.Contains(cluster.Version, "-"):
+		r.Report(problem.UntestedVersion.At(at, "Kubernetes %s is a pre-release.", cluster.Version).Advise("Use a release, like %q.", release.Patch))
+	case r.now.UTC().Format(time.DateOnly) > release.EndOfLife:
+		r.Report(problem.EndOfLife.At(at, "Kubernetes %s reached its end of life on %s, and gets no more security fixes.", release.Minor, release.EndOfLife))
+	}
+	if rt.Kind == RuntimeContainerd && r.Good(&rt.Version) && CompareVersions(MinorOf(rt.Version), release.ContainerdMin) < 0 {
+		r.Report(problem.UnsupportedVersion.At(r.Subject(&rt.Version, rt), "containerd %s is not compatible with Kubernetes %s: expected %s or newer.", rt.Version, cluster.Version, release.ContainerdMin).
+			Advise("Remove the attribute to use the default, or choose a newer version, like %q.", release.Containerd))
+	}
+}
+
+// UpgradeWarnings returns the changes in behavior that affect this inventory when the cluster is
+// upgraded to its Kubernetes minor version.
+func (inv *Inventory) UpgradeWarnings() []string {
+	if MinorOf(inv.Cluster.Version) == "1.37" {
+		return warningsFor137(inv)
+	}
+	return nil
+}
+
+func warningsFor137(inv *Inventory) []string {
+	var warnings []string
+	if inv.Cluster.FeatureGates["SELinuxMount"] != "false" {
+		warnings = append(warnings, "SELinux: 1.37 turns on SELinuxMount. On nodes with SELinux, pods with different labels can no longer share a volume; set seLinuxChangePolicy: Recursive in such pods first")
+	}
+	if slices.ContainsFunc(inv.Hosts, func(h Host) bool { return h.IsNode() && fmt.Sprint(h.Kubelet.Settings["eventRecordQPS"]) == "0" }) {
+		warnings = append(warnings, "kubelet: in 1.37, eventRecordQPS = 0 means unlimited; set a positive number in kubelet.settings to keep a limit")
+	}
+	if inv.KubeProxy.Mode == "ipvs" {
+		warnings = append(warnings, `kube-proxy: 1.37 deprecates the mode "ipvs", and 1.40 disables it by default; change kube_proxy.mode to "nftables"`)
+	}
+	return warnings
+}
+
+// completeAudit turns on the audit log if the hardening level requires it.
+func (d *decoder) completeAudit(inv *Inventory, hosts []*hostDecl) {
+	if inv.Audit == nil && inv.Cluster.Hardening == HardeningCIS && slices.ContainsFunc(hosts, func(h *hostDecl) bool { return h.Has(RoleMaster) }) {
+		inv.Audit = &Audit{}
+		d.Defaults(access.AuditBlock(), inv.Audit)
+	}
+}

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/hashicorp/hcl/v2"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
 )
 
 // The feature gate webSocketsGate breaks `kubectl exec` and `kubectl attach` on cri-dockerd. With
@@ -16,7 +18,7 @@ const (
 	webSocketsLocked = "1.38" // first Kubernetes version that can't turn the feature gate off
 )
 
-var brokenStreaming = newClass(hcl.DiagWarning, "kubectl exec fails with cri-dockerd",
+var brokenStreaming = problem.NewClass(hcl.DiagWarning, "kubectl exec fails with cri-dockerd",
 	"cri-dockerd, at least up to 0.4.4, does not work with the feature gate "+webSocketsGate+". `kubectl exec` and `kubectl attach` fail.",
 	"Keep the gate off, which needs a Kubernetes version before "+webSocketsLocked+". Use containerd for new clusters.")
 
@@ -35,21 +37,21 @@ func (inv *Inventory) APIServerGates() map[string]string {
 // cri-dockerd may support the feature.
 func (r *rules) dockerStreaming() {
 	cluster := &r.inv.Cluster
-	if r.inv.Runtime.Kind != RuntimeDocker || !r.good(&cluster.Version, &cluster.FeatureGates) || !slices.ContainsFunc(r.hosts, (*hostDecl).IsNode) {
+	if r.inv.Runtime.Kind != RuntimeDocker || !r.Good(&cluster.Version, &cluster.FeatureGates) || !slices.ContainsFunc(r.hosts, (*hostDecl).IsNode) {
 		return
 	}
 	const effect = "With that gate, `kubectl exec` and `kubectl attach` fail on cri-dockerd, at least up to 0.4.4."
 	switch minor := MinorOf(cluster.Version); {
 	case CompareVersions(minor, webSocketsLocked) >= 0:
-		r.report(brokenStreaming.at(r.subject(&cluster.Version, cluster), "Kubernetes %s can't turn off the feature gate %s. %s", minor, webSocketsGate, effect).
-			advise("Use a Kubernetes version before %s, or a new cluster with containerd.", webSocketsLocked))
+		r.Report(brokenStreaming.At(r.Subject(&cluster.Version, cluster), "Kubernetes %s can't turn off the feature gate %s. %s", minor, webSocketsGate, effect).
+			Advise("Use a Kubernetes version before %s, or a new cluster with containerd.", webSocketsLocked))
 	case cluster.FeatureGates[webSocketsGate] == "true":
-		r.report(brokenStreaming.at(r.subject(&cluster.FeatureGates, cluster, webSocketsGate), "The inventory turns on the feature gate %s. %s", webSocketsGate, effect).
-			advise("Remove the gate. kinstall then turns it off."))
+		r.Report(brokenStreaming.At(r.Subject(&cluster.FeatureGates, cluster, webSocketsGate), "The inventory turns on the feature gate %s. %s", webSocketsGate, effect).
+			Advise("Remove the gate. kinstall then turns it off."))
 	}
 }
 
-var unreadableLogs = newClass(hcl.DiagWarning, "kubectl logs fails with this log driver",
+var unreadableLogs = problem.NewClass(hcl.DiagWarning, "kubectl logs fails with this log driver",
 	"The kubelet reads only the files of Docker's log driver json-file.",
 	"Remove log-driver from the runtime settings of Kubernetes nodes, or set it to \"json-file\".")
 
@@ -69,9 +71,9 @@ func (r *rules) dockerLogDriver() {
 			continue
 		}
 		rt := blocks[i]
-		if driver, ok := rt.Settings["log-driver"].(string); ok && driver != "json-file" && r.good(&rt.Settings) {
+		if driver, ok := rt.Settings["log-driver"].(string); ok && driver != "json-file" && r.Good(&rt.Settings) {
 			reported[rt] = true
-			r.report(unreadableLogs.at(r.subject(&rt.Settings, rt, "log-driver"), "Kubernetes nodes would use Docker's log driver %s, but the kubelet reads only \"json-file\".", quote(driver)))
+			r.Report(unreadableLogs.At(r.Subject(&rt.Settings, rt, "log-driver"), "Kubernetes nodes would use Docker's log driver %s, but the kubelet reads only \"json-file\".", problem.Quote(driver)))
 		}
 	}
 }

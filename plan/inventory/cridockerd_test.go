@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/hcl/v2"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/upstream"
 )
 
 func TestStreamingWithCRIDockerd(t *testing.T) {
@@ -23,7 +25,7 @@ func TestStreamingWithCRIDockerd(t *testing.T) {
 		if inv == nil {
 			t.Fatal(render(t, nil, diags))
 		}
-		warned := slices.ContainsFunc(diags, func(d *hcl.Diagnostic) bool { return d.Summary == brokenStreaming.summary })
+		warned := slices.ContainsFunc(diags, func(d *hcl.Diagnostic) bool { return d.Summary == brokenStreaming.Summary })
 		if gate := inv.APIServerGates()[webSocketsGate]; gate != tc.gate || warned != tc.warned {
 			t.Errorf("got the gate %q and warned = %t, want %+v", gate, warned, tc)
 		}
@@ -32,8 +34,8 @@ func TestStreamingWithCRIDockerd(t *testing.T) {
 
 func TestExistingClustersKeepCRIDockerd(t *testing.T) {
 	for _, tc := range []struct{ locked, setting, want string }{
-		{"", "", defaultCRIDockerd},
-		{defaultCRIDockerd, "", defaultCRIDockerd},
+		{"", "", upstream.DefaultCRIDockerd},
+		{upstream.DefaultCRIDockerd, "", upstream.DefaultCRIDockerd},
 		{"0.3.24", "", "0.3.24"},
 		{"0.3.24", `cri_dockerd_version = "0.4.4"`, "0.4.4"},
 	} {

@@ -5,6 +5,10 @@ import (
 	"strings"
 
 	"github.com/zclconf/go-cty/cty"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
+	"github.com/kinstall/kinstall/plan/inventory/internal/upstream"
 )
 
 // DNS is the `dns` block, which configures cluster DNS.
@@ -32,11 +36,11 @@ type Stub struct {
 	Servers []string // IP addresses, with a port if it is not 53
 }
 
-func dnsBlock() *block {
-	return &block{
-		name: "dns",
-		doc:  "Cluster DNS (CoreDNS).",
-		example: `dns {
+func dnsBlock() *schema.Block {
+	return &schema.Block{
+		Name: "dns",
+		Doc:  "Cluster DNS (CoreDNS).",
+		Example: `dns {
   nodes     = true
   upstreams = ["192.0.2.53"]
 
@@ -44,44 +48,44 @@ func dnsBlock() *block {
     servers = ["10.0.0.53", "10.0.0.54:5353"]
   }
 }`,
-		attrs: []attr{
-			{name: "kind", kind: choice("coredns", "none"), fallback: `"coredns"`,
-				doc: "The cluster DNS server to install. With `none`, kinstall installs no cluster DNS."},
-			{name: "version", kind: text("version", atLeast("CoreDNS", "1.11.0", "")), fallback: quoted(defaultCoreDNS),
-				doc: "CoreDNS version, without a leading v."},
-			{name: "upstreams", kind: upstreams(), computed: "the servers in /etc/resolv.conf of the node that runs the pod",
-				doc:     "DNS servers for names outside the cluster: IP addresses, with a port if it is not 53. With `[\"none\"]` or an empty list, such names don't resolve.",
-				example: `["192.0.2.53"]`},
-			{name: "nodes", kind: boolean(), fallback: `false`,
-				doc:     "If `true`, pods can resolve the names of the hosts and of the endpoint, as hosts do through /etc/hosts. CoreDNS learns of an added or removed host within two minutes, without a restart.",
-				example: `true`},
-			{name: "replicas", kind: number(1, 100), computed: "2, or 1 in a single-node cluster",
-				doc:     "Number of CoreDNS pods. They run on different nodes if there are enough nodes.",
-				example: `3`},
-			{name: "spread", kind: list("label keys", anyLabelKey, false),
-				doc:     "Node labels to use as topology keys. The pods are spread as evenly as possible across the values of these labels, and always across nodes.",
-				example: `["topology.kubernetes.io/zone"]`},
+		Attrs: []schema.Attr{
+			{Name: "kind", Kind: schema.Choice("coredns", "none"), Fallback: `"coredns"`,
+				Doc: "The cluster DNS server to install. With `none`, kinstall installs no cluster DNS."},
+			{Name: "version", Kind: schema.Text("version", upstream.AtLeast("CoreDNS", "1.11.0", "")), Fallback: schema.Quoted(upstream.DefaultCoreDNS),
+				Doc: "CoreDNS version, without a leading v."},
+			{Name: "upstreams", Kind: upstreams(), Computed: "the servers in /etc/resolv.conf of the node that runs the pod",
+				Doc:     "DNS servers for names outside the cluster: IP addresses, with a port if it is not 53. With `[\"none\"]` or an empty list, such names don't resolve.",
+				Example: `["192.0.2.53"]`},
+			{Name: "nodes", Kind: schema.Boolean(), Fallback: `false`,
+				Doc:     "If `true`, pods can resolve the names of the hosts and of the endpoint, as hosts do through /etc/hosts. CoreDNS learns of an added or removed host within two minutes, without a restart.",
+				Example: `true`},
+			{Name: "replicas", Kind: schema.Number(1, 100), Computed: "2, or 1 in a single-node cluster",
+				Doc:     "Number of CoreDNS pods. They run on different nodes if there are enough nodes.",
+				Example: `3`},
+			{Name: "spread", Kind: schema.List("label keys", anyLabelKey, false),
+				Doc:     "Node labels to use as topology keys. The pods are spread as evenly as possible across the values of these labels, and always across nodes.",
+				Example: `["topology.kubernetes.io/zone"]`},
 		},
-		blocks: []*block{stubBlock()},
+		Blocks: []*schema.Block{stubBlock()},
 	}
 }
 
-func stubBlock() *block {
-	return &block{
-		name:   "stub",
-		doc:    "A stub domain. CoreDNS forwards the domain and its subdomains to other DNS servers. Reverse zones such as `10.in-addr.arpa` also work.",
-		many:   true,
-		unique: true,
-		label: &label{name: "DOMAIN", doc: "The domain. It must not be the cluster domain, or a parent or subdomain of it.",
-			kind: text("DNS domain", domainName), field: "Zone"},
-		field: "Stubs",
-		example: `stub "corp.example" {
+func stubBlock() *schema.Block {
+	return &schema.Block{
+		Name:   "stub",
+		Doc:    "A stub domain. CoreDNS forwards the domain and its subdomains to other DNS servers. Reverse zones such as `10.in-addr.arpa` also work.",
+		Many:   true,
+		Unique: true,
+		Label: &schema.Label{Name: "DOMAIN", Doc: "The domain. It must not be the cluster domain, or a parent or subdomain of it.",
+			Kind: schema.Text("DNS domain", schema.DomainName), Field: "Zone"},
+		Field: "Stubs",
+		Example: `stub "corp.example" {
   servers = ["10.0.0.53", "10.0.0.54:5353"]
 }`,
-		attrs: []attr{
-			{name: "servers", kind: nameServers(), required: true,
-				doc:     "The domain's DNS servers: IP addresses that pods can reach, with a port if it is not 53.",
-				example: `["10.0.0.53", "10.0.0.54:5353"]`},
+		Attrs: []schema.Attr{
+			{Name: "servers", Kind: nameServers(), Required: true,
+				Doc:     "The domain's DNS servers: IP addresses that pods can reach, with a port if it is not 53.",
+				Example: `["10.0.0.53", "10.0.0.54:5353"]`},
 		},
 	}
 }
@@ -90,18 +94,18 @@ func stubBlock() *block {
 // domain.
 func (r *rules) dns() {
 	dns := &r.inv.DNS
-	if r.isSet(&dns.Upstreams) && r.good(&dns.Upstreams) {
+	if r.IsSet(&dns.Upstreams) && r.Good(&dns.Upstreams) {
 		r.nameServers(&dns.Upstreams, dns, dns.Upstreams)
 	}
 	for _, s := range dns.Stubs {
-		if r.good(&s.Servers) {
+		if r.Good(&s.Servers) {
 			r.nameServers(&s.Servers, s, s.Servers)
 			if len(s.Servers) == 0 {
-				r.report(noNameServer.at(r.subject(&s.Servers, s), "The domain %q has no DNS servers.", s.Zone))
+				r.Report(problem.NoNameServer.At(r.Subject(&s.Servers, s), "The domain %q has no DNS servers.", s.Zone))
 			}
 		}
-		if domain := r.inv.Cluster.Domain; r.good(&s.Zone, &r.inv.Cluster.Domain) && (within(s.Zone, domain) || within(domain, s.Zone)) {
-			r.report(clusterDomain.at(r.subject(&s.Zone, s), "The stub domain overlaps with the cluster domain %q%s. Queries for Services would go to other DNS servers.", domain, r.elsewhere(&r.inv.Cluster.Domain)))
+		if domain := r.inv.Cluster.Domain; r.Good(&s.Zone, &r.inv.Cluster.Domain) && (within(s.Zone, domain) || within(domain, s.Zone)) {
+			r.Report(problem.ClusterDomain.At(r.Subject(&s.Zone, s), "The stub domain overlaps with the cluster domain %q%s. Queries for Services would go to other DNS servers.", domain, r.Elsewhere(&r.inv.Cluster.Domain)))
 		}
 	}
 	r.withoutDNS()
@@ -110,27 +114,27 @@ func (r *rules) dns() {
 // withoutDNS reports CoreDNS settings if CoreDNS is not installed.
 func (r *rules) withoutDNS() {
 	dns := &r.inv.DNS
-	if !r.good(&dns.Kind) || dns.Kind != "none" {
+	if !r.Good(&dns.Kind) || dns.Kind != "none" {
 		return
 	}
 	for _, s := range dns.Stubs {
-		r.report(foreignAttribute.at(r.subject(s, s), "This block has no effect, because kind = \"none\" installs no cluster DNS.").advise("Remove the stub block."))
+		r.Report(problem.ForeignAttribute.At(r.Subject(s, s), "This block has no effect, because kind = \"none\" installs no cluster DNS.").Advise("Remove the stub block."))
 	}
 	// Accept an attribute that is set to its default, because Resolved writes all defaults.
-	report := func(c *problemClass, ptr any, changed bool) {
-		if changed && r.isSet(ptr) {
-			r.report(c.at(r.subject(ptr, dns), "This attribute has no effect, because kind = \"none\" installs no cluster DNS.").advise("Remove the attribute."))
+	report := func(c *problem.Class, ptr any, changed bool) {
+		if changed && r.IsSet(ptr) {
+			r.Report(c.At(r.Subject(ptr, dns), "This attribute has no effect, because kind = \"none\" installs no cluster DNS.").Advise("Remove the attribute."))
 		}
 	}
-	report(foreignAttribute, &dns.Nodes, dns.Nodes)
-	report(foreignAttribute, &dns.Replicas, dns.Replicas != 0)
-	report(foreignAttribute, &dns.Spread, len(dns.Spread) > 0)
+	report(problem.ForeignAttribute, &dns.Nodes, dns.Nodes)
+	report(problem.ForeignAttribute, &dns.Replicas, dns.Replicas != 0)
+	report(problem.ForeignAttribute, &dns.Spread, len(dns.Spread) > 0)
 	// These are only warnings, because existing inventories may have them.
-	report(idleFlag, &dns.Upstreams, len(dns.Upstreams) > 0)
-	report(idleFlag, &dns.Version, dns.Version != defaultCoreDNS)
+	report(problem.IdleFlag, &dns.Upstreams, len(dns.Upstreams) > 0)
+	report(problem.IdleFlag, &dns.Version, dns.Version != upstream.DefaultCoreDNS)
 }
 
-// The function `within` reports whether the first domain equals the second domain or is a subdomain
+// within reports whether the first domain equals the second domain or is a subdomain
 // of it.
 func within(domain, other string) bool {
 	return domain == other || strings.HasSuffix(domain, "."+other)
@@ -143,7 +147,7 @@ const maxNameServers = 15
 // service network, because CoreDNS could then forward queries to itself.
 func (r *rules) nameServers(ptr, target any, servers []string) {
 	if len(servers) > maxNameServers {
-		r.report(noNameServer.at(r.subject(ptr, target), "There are %d DNS servers; CoreDNS accepts at most %d.", len(servers), maxNameServers))
+		r.Report(problem.NoNameServer.At(r.Subject(ptr, target), "There are %d DNS servers; CoreDNS accepts at most %d.", len(servers), maxNameServers))
 	}
 	for i, server := range servers {
 		addr, err := netip.ParseAddr(server)
@@ -155,8 +159,8 @@ func (r *rules) nameServers(ptr, target any, servers []string) {
 		}
 		for _, s := range r.stacks() {
 			if r.hasServices(s) && s.services.Contains(addr) {
-				r.report(networkOverlap.at(r.subject(ptr, target, i), "The DNS server %s is inside %s %s%s. That address is cluster DNS itself, or a Service that depends on it.",
-					server, s.serviceCIDR, s.services, r.elsewhere(s.services)))
+				r.Report(problem.NetworkOverlap.At(r.Subject(ptr, target, i), "The DNS server %s is inside %s %s%s. That address is cluster DNS itself, or a Service that depends on it.",
+					server, s.serviceCIDR, s.services, r.Elsewhere(s.services)))
 			}
 		}
 	}
@@ -168,17 +172,17 @@ const noUpstream = "none"
 
 // upstreams returns the attribute type for dns.upstreams, a list of DNS servers. An empty list is
 // stored as ["none"], to distinguish it from an unset attribute.
-func upstreams() kind {
-	return kind{
-		name: "list of DNS servers",
-		want: cty.List(cty.String),
-		set: func(_ env, v cty.Value, dst any) []*problem {
+func upstreams() schema.Kind {
+	return schema.Kind{
+		Name: "list of DNS servers",
+		Want: cty.List(cty.String),
+		Set: func(_ schema.Env, v cty.Value, dst any) []*problem.Problem {
 			if v.LengthInt() == 0 {
 				*dst.(*[]string) = []string{noUpstream}
 				return nil
 			}
 			alone := v.LengthInt() == 1
-			return setList(v, dst, false, func(_ int, s string) (string, *problem) {
+			return schema.SetList(v, dst, false, func(_ int, s string) (string, *problem.Problem) {
 				if s == noUpstream && alone {
 					return s, nil
 				}
@@ -188,13 +192,13 @@ func upstreams() kind {
 	}
 }
 
-func nameServers() kind {
-	return listOf("DNS servers", false, func(_ env, s string) (string, *problem) { return nameServer(s) })
+func nameServers() schema.Kind {
+	return schema.ListOf("DNS servers", false, func(_ schema.Env, s string) (string, *problem.Problem) { return nameServer(s) })
 }
 
 // nameServer accepts an IP address that pods can reach, with an optional port. It returns the
 // canonical form, which is safe to write into a Corefile.
-func nameServer(s string) (string, *problem) {
+func nameServer(s string) (string, *problem.Problem) {
 	var addr netip.Addr
 	var port uint16
 	if a, err := netip.ParseAddr(s); err == nil {
@@ -202,20 +206,20 @@ func nameServer(s string) (string, *problem) {
 	} else if ap, err := netip.ParseAddrPort(s); err == nil && ap.Port() != 0 {
 		addr, port = ap.Addr(), ap.Port()
 	} else {
-		return s, problemf(invalidAddress, "%s is not the address of a DNS server: expected an IP address, with a port if it is not 53.", quote(s)).
-			advise("Write it like \"192.0.2.53\" or \"[2001:db8::53]:5353\". upstreams = [\"none\"] turns off forwarding.")
+		return s, problem.InvalidAddress.New("%s is not the address of a DNS server: expected an IP address, with a port if it is not 53.", problem.Quote(s)).
+			Advise("Write it like \"192.0.2.53\" or \"[2001:db8::53]:5353\". upstreams = [\"none\"] turns off forwarding.")
 	}
 	switch {
 	case addr.Zone() != "":
-		return s, zoneProblem(s)
+		return s, schema.ZoneProblem(s)
 	case addr.Is4In6():
-		return s, problemf(invalidAddress, "%s is an IPv4 address mapped into IPv6.", quote(s)).advise("Write %q.", addr.Unmap())
+		return s, problem.InvalidAddress.New("%s is an IPv4 address mapped into IPv6.", problem.Quote(s)).Advise("Write %q.", addr.Unmap())
 	case addr.IsLoopback():
-		return s, problemf(invalidAddress, "%s is a loopback address. CoreDNS runs in a pod, so it would query itself.", quote(s)).
-			advise("Use the DNS server that the host's resolver forwards to (`resolvectl status` on a host shows it), or remove upstreams.")
+		return s, problem.InvalidAddress.New("%s is a loopback address. CoreDNS runs in a pod, so it would query itself.", problem.Quote(s)).
+			Advise("Use the DNS server that the host's resolver forwards to (`resolvectl status` on a host shows it), or remove upstreams.")
 	case addr.IsUnspecified(), addr.IsMulticast(), addr == netip.AddrFrom4([4]byte{255, 255, 255, 255}), addr.Is6() && addr.IsLinkLocalUnicast():
-		return s, problemf(invalidAddress, "%s is not an address that a pod can reach.", quote(s)).
-			advise("Write it like \"192.0.2.53\" or \"[2001:db8::53]:5353\". upstreams = [\"none\"] turns off forwarding.")
+		return s, problem.InvalidAddress.New("%s is not an address that a pod can reach.", problem.Quote(s)).
+			Advise("Write it like \"192.0.2.53\" or \"[2001:db8::53]:5353\". upstreams = [\"none\"] turns off forwarding.")
 	case port != 0:
 		return netip.AddrPortFrom(addr, port).String(), nil
 	}

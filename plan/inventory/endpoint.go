@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // Endpoint is the address that API clients connect to.
@@ -24,37 +27,37 @@ func (e Endpoint) String() string {
 	return net.JoinHostPort(e.Host, strconv.Itoa(e.Port))
 }
 
-func endpoint() kind {
-	return written("HOST:PORT", func(_ env, s string) (Endpoint, *problem) { return parseEndpoint(s) })
+func endpoint() schema.Kind {
+	return schema.Parsed("HOST:PORT", func(_ schema.Env, s string) (Endpoint, *problem.Problem) { return parseEndpoint(s) })
 }
 
 // parseEndpoint parses HOST:PORT. It sets Endpoint.Address only if HOST is an IP address.
-func parseEndpoint(s string) (Endpoint, *problem) {
+func parseEndpoint(s string) (Endpoint, *problem.Problem) {
 	if strings.Contains(s, "://") {
-		f := problemf(invalidEndpoint, "%s is a URL; expected HOST:PORT.", quote(s))
+		f := problem.InvalidEndpoint.New("%s is a URL; expected HOST:PORT.", problem.Quote(s))
 		if u, err := url.Parse(s); err == nil && u.Port() != "" {
-			f.advise("Write %q.", u.Host)
+			f.Advise("Write %q.", u.Host)
 		}
 		return Endpoint{}, f
 	}
 	host, portText, err := net.SplitHostPort(s)
 	if err != nil {
-		f := problemf(invalidEndpoint, "%s is not HOST:PORT.", quote(s))
+		f := problem.InvalidEndpoint.New("%s is not HOST:PORT.", problem.Quote(s))
 		if addr, err := netip.ParseAddr(s); err == nil {
-			return Endpoint{}, f.advise("Add the port, like %q.", netip.AddrPortFrom(addr, 6443).String())
+			return Endpoint{}, f.Advise("Add the port, like %q.", netip.AddrPortFrom(addr, 6443).String())
 		}
-		if isDNSName(s) {
-			return Endpoint{}, f.advise("Add the port, like \"%s:6443\".", s)
+		if schema.IsDNSName(s) {
+			return Endpoint{}, f.Advise("Add the port, like \"%s:6443\".", s)
 		}
 		return Endpoint{}, f
 	}
 	p, err := strconv.ParseUint(portText, 10, 16)
 	if err != nil || p == 0 {
-		return Endpoint{}, problemf(invalidEndpoint, "%s is not a port in %s: expected 1 to 65535.", quote(portText), quote(s))
+		return Endpoint{}, problem.InvalidEndpoint.New("%s is not a port in %s: expected 1 to 65535.", problem.Quote(portText), problem.Quote(s))
 	}
 	e := Endpoint{Host: host, Port: int(p)}
 	if _, err := netip.ParseAddr(host); err == nil {
-		addr, f := machineAddress(host)
+		addr, f := schema.MachineAddress(host)
 		if f != nil {
 			return Endpoint{}, f
 		}
@@ -62,12 +65,12 @@ func parseEndpoint(s string) (Endpoint, *problem) {
 		e.Host, e.Address = addr.String(), addr
 		return e, nil
 	}
-	if !isDNSName(host) {
-		return Endpoint{}, problemf(invalidEndpoint, "%s is neither an IP address nor a DNS name in lower case.", quote(host))
+	if !schema.IsDNSName(host) {
+		return Endpoint{}, problem.InvalidEndpoint.New("%s is neither an IP address nor a DNS name in lower case.", problem.Quote(host))
 	}
-	if ownName(host) {
-		return Endpoint{}, problemf(invalidEndpoint, "%s refers to the local machine on every host, so it can't be the endpoint.", quote(host)).
-			advise("Use a dedicated name, like \"kubernetes.default.svc:8443\", or an IP address.")
+	if schema.OwnName(host) {
+		return Endpoint{}, problem.InvalidEndpoint.New("%s refers to the local machine on every host, so it can't be the endpoint.", problem.Quote(host)).
+			Advise("Use a dedicated name, like \"kubernetes.default.svc:8443\", or an IP address.")
 	}
 	return e, nil
 }
@@ -77,14 +80,14 @@ func parseEndpoint(s string) (Endpoint, *problem) {
 func (r *rules) endpoint() {
 	c := &r.inv.Cluster
 	balancers, known := r.balancers()
-	if !r.good(&c.Endpoint) || !known || !r.rolesKnown() {
+	if !r.Good(&c.Endpoint) || !known || !r.rolesKnown() {
 		return
 	}
 	masters := r.with(RoleMaster)
-	if len(masters) == 0 || slices.ContainsFunc(r.hosts, func(h *hostDecl) bool { return !r.good(&h.Name, &h.Address) }) {
+	if len(masters) == 0 || slices.ContainsFunc(r.hosts, func(h *hostDecl) bool { return !r.Good(&h.Name, &h.Address) }) {
 		return
 	}
-	if !r.isSet(&c.Endpoint) {
+	if !r.IsSet(&c.Endpoint) {
 		switch {
 		case len(balancers) > 0:
 			c.Endpoint = endpointAt(r.balancerAddress(balancers), r.inv.LoadBalancer.Port)
@@ -92,10 +95,10 @@ func (r *rules) endpoint() {
 			c.Endpoint = endpointAt(masters[0].Address, APIPort)
 		default:
 			if r.inv.LoadBalancer != nil {
-				r.report(missingEndpoint.at(r.subject(nil, r.inv.LoadBalancer), "An external load balancer needs cluster.endpoint, which sets its address.").advise("Add it to the cluster block, like: endpoint = \"api.example.com:6443\"."))
+				r.Report(problem.MissingEndpoint.At(r.Subject(nil, r.inv.LoadBalancer), "An external load balancer needs cluster.endpoint, which sets its address.").Advise("Add it to the cluster block, like: endpoint = \"api.example.com:6443\"."))
 				return
 			}
-			r.report(missingEndpoint.at(r.subject(&c.Endpoint, c), "There are %d control-plane nodes (%s), but no load balancer.", len(masters), listHosts(masters)))
+			r.Report(problem.MissingEndpoint.At(r.Subject(&c.Endpoint, c), "There are %d control-plane nodes (%s), but no load balancer.", len(masters), listHosts(masters)))
 		}
 		return
 	}
@@ -124,14 +127,14 @@ func endpointAt(addr netip.Addr, port int) Endpoint {
 // reporting an error.
 func (r *rules) endpointListens(balancers, masters []*hostDecl) bool {
 	e := &r.inv.Cluster.Endpoint
-	at := r.subject(e, &r.inv.Cluster)
+	at := r.Subject(e, &r.inv.Cluster)
 	if vip := r.inv.VirtualAddress(); vip.IsValid() && e.Address == vip {
 		if e.Port == r.inv.LoadBalancer.Port {
 			return true
 		}
-		r.report(endpointMismatch.at(at, "The endpoint's port is %d, but the load balancer behind %s listens on %d%s.",
-			e.Port, vip, r.inv.LoadBalancer.Port, r.elsewhere(&r.inv.LoadBalancer.Port)).
-			advise("Write %q, or set load_balancer.port = %d.", Endpoint{Host: e.Host, Port: r.inv.LoadBalancer.Port}, e.Port))
+		r.Report(problem.EndpointMismatch.At(at, "The endpoint's port is %d, but the load balancer behind %s listens on %d%s.",
+			e.Port, vip, r.inv.LoadBalancer.Port, r.Elsewhere(&r.inv.LoadBalancer.Port)).
+			Advise("Write %q, or set load_balancer.port = %d.", Endpoint{Host: e.Host, Port: r.inv.LoadBalancer.Port}, e.Port))
 		return false
 	}
 	leads := func(h *hostDecl) bool { return h.Address == e.Address }
@@ -146,25 +149,25 @@ func (r *rules) endpointListens(balancers, masters []*hostDecl) bool {
 		return true
 	case master && e.Port == APIPort:
 		if len(masters) > 1 && !r.inv.BalancesLocally() {
-			diag := endpointBypass.at(at, "The endpoint %q points only to %s.", e, h.called())
+			diag := problem.EndpointBypass.At(at, "The endpoint %q points only to %s.", e, h.called())
 			if r.inv.LoadBalancer == nil {
-				diag.advise("Add a load_balancer block.")
+				diag.Advise("Add a load_balancer block.")
 			}
-			r.report(diag)
+			r.Report(diag)
 		}
 		return true
 	case r.inv.LoadBalancer != nil && r.inv.LoadBalancer.Kind == BalancerExternal:
 		return true // the user's own load balancer may run on a host of the inventory
 	case balanced:
-		r.report(endpointMismatch.at(at, "The endpoint's port is %d, but the load balancer on %s listens on %d%s.",
-			e.Port, h.called(), r.inv.LoadBalancer.Port, r.elsewhere(&r.inv.LoadBalancer.Port)).
-			advise("Write %q, or set load_balancer.port = %d.", Endpoint{Host: e.Host, Port: r.inv.LoadBalancer.Port}, e.Port))
+		r.Report(problem.EndpointMismatch.At(at, "The endpoint's port is %d, but the load balancer on %s listens on %d%s.",
+			e.Port, h.called(), r.inv.LoadBalancer.Port, r.Elsewhere(&r.inv.LoadBalancer.Port)).
+			Advise("Write %q, or set load_balancer.port = %d.", Endpoint{Host: e.Host, Port: r.inv.LoadBalancer.Port}, e.Port))
 	case master:
-		diag := endpointMismatch.at(at, "The endpoint's port is %d, but the API server on %s listens on %d.", e.Port, h.called(), APIPort)
-		r.report(diag.advise("Write %q, or add a load_balancer block with port = %d.", Endpoint{Host: e.Host, Port: APIPort}, e.Port))
+		diag := problem.EndpointMismatch.At(at, "The endpoint's port is %d, but the API server on %s listens on %d.", e.Port, h.called(), APIPort)
+		r.Report(diag.Advise("Write %q, or add a load_balancer block with port = %d.", Endpoint{Host: e.Host, Port: APIPort}, e.Port))
 	default:
-		r.report(endpointMismatch.at(at, "The endpoint points to %s, which is neither a load balancer nor a control-plane node.", h.called()).
-			advise("Use the address of a load balancer host or of a control-plane node."))
+		r.Report(problem.EndpointMismatch.At(at, "The endpoint points to %s, which is neither a load balancer nor a control-plane node.", h.called()).
+			Advise("Use the address of a load balancer host or of a control-plane node."))
 	}
 	return false
 }
@@ -201,8 +204,8 @@ func (r *rules) endpointFree() bool {
 		}
 	}
 	if what := taken[e.Host]; what != "" && e.Address.IsValid() && e.Host != e.Address.String() {
-		r.report(invalidEndpoint.at(r.subject(e, &r.inv.Cluster), "%q is %s. As the endpoint, it would resolve to %s on every host.", e.Host, what, e.Address).
-			advise("Use a dedicated name, like \"kubernetes.default.svc:%d\".", e.Port))
+		r.Report(problem.InvalidEndpoint.At(r.Subject(e, &r.inv.Cluster), "%q is %s. As the endpoint, it would resolve to %s on every host.", e.Host, what, e.Address).
+			Advise("Use a dedicated name, like \"kubernetes.default.svc:%d\".", e.Port))
 		return false
 	}
 	return true
@@ -214,22 +217,22 @@ func (r *rules) endpointFree() bool {
 // resolve; endpointCovered checks that they are in cert_sans.
 func (r *rules) endpointResolves(masters []*hostDecl) bool {
 	c := &r.inv.Cluster
-	if c.Endpoint.Address.IsValid() || !r.good(&c.Domain) {
+	if c.Endpoint.Address.IsValid() || !r.Good(&c.Domain) {
 		return true
 	}
 	names := []string{"kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc." + c.Domain}
 	if !slices.Contains(names, c.Endpoint.Host) && !strings.HasSuffix(c.Endpoint.Host, "."+c.Domain) {
 		return true
 	}
-	r.report(unresolvedEndpoint.at(r.subject(&c.Endpoint, c), "Hosts can't resolve %q, because only cluster DNS knows that name. With %d control-plane nodes and no load balancer host, kinstall has no address to map it to.", c.Endpoint.Host, len(masters)).
-		advise("Add a load_balancer block with hosts, or use an IP address: that of a control-plane node, or that of your own load balancer. Add your load balancer's address to cert_sans."))
+	r.Report(problem.UnresolvedEndpoint.At(r.Subject(&c.Endpoint, c), "Hosts can't resolve %q, because only cluster DNS knows that name. With %d control-plane nodes and no load balancer host, kinstall has no address to map it to.", c.Endpoint.Host, len(masters)).
+		Advise("Add a load_balancer block with hosts, or use an IP address: that of a control-plane node, or that of your own load balancer. Add your load balancer's address to cert_sans."))
 	return false
 }
 
 // endpointCovered checks that the endpoint is among the SANs of the API server certificates.
 func (r *rules) endpointCovered(masters []*hostDecl) {
 	c := &r.inv.Cluster
-	if !r.good(&c.Domain, &c.ServiceCIDR, &c.CertSANs, &c.PodCIDRv6, &c.ServiceCIDRv6) {
+	if !r.Good(&c.Domain, &c.ServiceCIDR, &c.CertSANs, &c.PodCIDRv6, &c.ServiceCIDRv6) {
 		return
 	}
 	// APIServerSANs looks up the load balancer's hosts in the inventory, but r.inv.Hosts is not
@@ -247,8 +250,71 @@ func (r *rules) endpointCovered(masters []*hostDecl) {
 		if covers(names, addresses, c.Endpoint.Host) || direct {
 			continue
 		}
-		diag := uncoveredEndpoint.at(r.subject(&c.Endpoint, c), "%q is not in the API server certificates, and it is not a host of the inventory.", c.Endpoint.Host)
-		r.report(diag.advise("If it points to your own load balancer, add cert_sans = [%q] to the cluster block.", c.Endpoint.Host))
+		diag := problem.UncoveredEndpoint.At(r.Subject(&c.Endpoint, c), "%q is not in the API server certificates, and it is not a host of the inventory.", c.Endpoint.Host)
+		r.Report(diag.Advise("If it points to your own load balancer, add cert_sans = [%q] to the cluster block.", c.Endpoint.Host))
 		return
 	}
+}
+
+// APIPort is where every API server listens.
+const APIPort = 6443
+
+// APIServerSANs returns the SANs of the API server certificate on h, sorted and without duplicates:
+//   - h's name and addresses;
+//   - the in-cluster names of the API, and the first address of each service network;
+//   - the load balancer's hosts and VIP, or LocalAddress for the kind local;
+//   - the endpoint's name, if kinstall adds it to /etc/hosts;
+//   - cluster.cert_sans.
+//
+// Validation checks the endpoint against the same list.
+func (inv *Inventory) APIServerSANs(h Host) (names []string, addresses []netip.Addr) {
+	add := func(san string) {
+		if addr, err := netip.ParseAddr(san); err == nil {
+			addresses = append(addresses, addr)
+			return
+		}
+		names = append(names, san)
+	}
+	c := inv.Cluster
+	names = append(names, h.Name,
+		"kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc."+c.Domain)
+	addresses = append(addresses, h.Address, c.ServiceCIDR.Addr().Next())
+	for _, second := range []netip.Addr{h.AddressV6, c.ServiceCIDRv6.Addr().Next()} {
+		if second.IsValid() {
+			addresses = append(addresses, second)
+		}
+	}
+	if inv.LoadBalancer != nil {
+		for _, name := range inv.LoadBalancer.Hosts {
+			if lb, ok := inv.Host(name); ok {
+				names = append(names, lb.Name)
+				addresses = append(addresses, lb.Address)
+			}
+		}
+		if vip := inv.VirtualAddress(); vip.IsValid() {
+			addresses = append(addresses, vip)
+		}
+	}
+	if inv.BalancesLocally() {
+		add(LocalAddress)
+	}
+	if c.Endpoint.Host != "" && c.Endpoint.Address.IsValid() && c.Endpoint.Address.String() != c.Endpoint.Host {
+		add(c.Endpoint.Host)
+	}
+	for _, san := range c.CertSANs {
+		add(san)
+	}
+	slices.Sort(names)
+	slices.SortFunc(addresses, netip.Addr.Compare)
+	return slices.Compact(names), slices.Compact(addresses)
+}
+
+// covers reports whether a certificate with these SANs is valid for host. As in
+// crypto/x509, a wildcard matches exactly one label.
+func covers(names []string, addresses []netip.Addr, host string) bool {
+	if addr, err := netip.ParseAddr(host); err == nil {
+		return slices.Contains(addresses, addr)
+	}
+	_, parent, _ := strings.Cut(host, ".")
+	return slices.Contains(names, host) || (parent != "" && slices.Contains(names, "*."+parent))
 }

@@ -3,6 +3,10 @@ package inventory
 import (
 	"slices"
 	"strings"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
+	"github.com/kinstall/kinstall/plan/inventory/internal/upstream"
 )
 
 // Etcd is the `etcd` block.
@@ -36,75 +40,75 @@ func EtcdUsers() []string {
 	return []string{EtcdUserRoot, EtcdUserKinstall, EtcdUserAPIServer, EtcdUserHealth, EtcdUserFlannel}
 }
 
-func etcdBlock() *block {
-	return &block{
-		name: "etcd",
-		doc:  "The etcd cluster, which runs on the hosts with the role `etcd`.",
-		example: `etcd {
+func etcdBlock() *schema.Block {
+	return &schema.Block{
+		Name: "etcd",
+		Doc:  "The etcd cluster, which runs on the hosts with the role `etcd`.",
+		Example: `etcd {
   version = "3.7.5"
   args    = { "quota-backend-bytes" = 4294967296 }
 }`,
-		attrs: []attr{
-			{name: "version", kind: text("version", versionText), computed: "the [default for the Kubernetes version](inventory.md#versions); without Kubernetes, the minor version in the lock file, or else the newest default",
-				doc:     "etcd's version, without a leading v.",
-				example: `"3.7.5"`},
-			{name: "data_dir", kind: text("path on the hosts", dataDirectory("etcd")), fallback: `"/var/lib/etcd"`,
-				doc: "etcd's data directory."},
-			{name: "access", kind: choice(EtcdAccessRoles, EtcdAccessCertificates), computed: "`roles` if the pod network stores its data in etcd; otherwise the current mode",
-				doc:     "Access control for etcd clients. `roles`: etcd users and roles give each client only the permissions that it needs (see [Security](../concepts/security.md)). `certificates`: any client certificate grants full access. Once enabled, roles stay on until you set `certificates`.",
-				example: quoted(EtcdAccessRoles)},
-			{name: "args", kind: args(ownedEtcdArgs),
-				doc:     "Additional flags by name, without leading dashes.",
-				example: `{ "quota-backend-bytes" = 4294967296 }`},
+		Attrs: []schema.Attr{
+			{Name: "version", Kind: schema.Text("version", upstream.VersionText), Computed: "the [default for the Kubernetes version](inventory.md#versions); without Kubernetes, the minor version in the lock file, or else the newest default",
+				Doc:     "etcd's version, without a leading v.",
+				Example: `"3.7.5"`},
+			{Name: "data_dir", Kind: schema.Text("path on the hosts", schema.DataDirectory("etcd")), Fallback: `"/var/lib/etcd"`,
+				Doc: "etcd's data directory."},
+			{Name: "access", Kind: schema.Choice(EtcdAccessRoles, EtcdAccessCertificates), Computed: "`roles` if the pod network stores its data in etcd; otherwise the current mode",
+				Doc:     "Access control for etcd clients. `roles`: etcd users and roles give each client only the permissions that it needs (see [Security](../concepts/security.md)). `certificates`: any client certificate grants full access. Once enabled, roles stay on until you set `certificates`.",
+				Example: schema.Quoted(EtcdAccessRoles)},
+			{Name: "args", Kind: upstream.Args(upstream.OwnedEtcdArgs),
+				Doc:     "Additional flags by name, without leading dashes.",
+				Example: `{ "quota-backend-bytes" = 4294967296 }`},
 		},
 	}
 }
 
 func (d *decoder) completeEtcd(inv *Inventory, hosts []*hostDecl) {
 	n, e, version := &inv.Network, &inv.Etcd, &inv.Cluster.Version
-	if !d.isSet(&e.Access) && d.good(&e.Access, &n.Kind, &n.Store) && n.Kind == NetworkFlannel && n.Store == StoreEtcd {
+	if !d.IsSet(&e.Access) && d.Good(&e.Access, &n.Kind, &n.Store) && n.Kind == NetworkFlannel && n.Store == StoreEtcd {
 		e.Access = EtcdAccessRoles // with flannel, every host has an etcd client certificate, so limit what those certificates allow
 	}
-	if d.isSet(&e.Version) {
+	if d.IsSet(&e.Version) {
 		return
 	}
-	switch _, ok := releaseOf(*version); {
-	case ok && d.good(version), !d.isSet(version) && slices.ContainsFunc(hosts, func(h *hostDecl) bool { return h.Has(RoleEtcd) }):
-		e.Version = defaultsFor(*version, d.locked).etcd
+	switch _, ok := upstream.ReleaseOf(*version); {
+	case ok && d.Good(version), !d.IsSet(version) && slices.ContainsFunc(hosts, func(h *hostDecl) bool { return h.Has(RoleEtcd) }):
+		e.Version = upstream.DefaultsFor(*version, d.locked).Etcd
 	default:
-		d.bad[&e.Version] = true
+		d.Bad[&e.Version] = true
 	}
 }
 
 func (r *rules) etcd() {
 	e := &r.inv.Etcd
-	if r.good(&e.Version, &r.inv.Cluster.Version) {
-		if f := etcdFits(e.Version, r.inv.Cluster.Version); f != nil {
-			r.report(f.at(r.subject(&e.Version, e)))
+	if r.Good(&e.Version, &r.inv.Cluster.Version) {
+		if f := upstream.EtcdFits(e.Version, r.inv.Cluster.Version); f != nil {
+			r.Report(f.At(r.Subject(&e.Version, e)))
 		}
 	}
 	n := &r.inv.Network
-	flannel := r.good(&n.Kind, &n.Store) && n.Kind == NetworkFlannel && n.Store == StoreEtcd // flannel needs etcd even without Kubernetes
+	flannel := r.Good(&n.Kind, &n.Store) && n.Kind == NetworkFlannel && n.Store == StoreEtcd // flannel needs etcd even without Kubernetes
 	if !r.rolesKnown() || r.standalone() && !flannel {
 		return
 	}
 	members := r.with(RoleEtcd)
 	switch n := len(members); {
 	case n == 0:
-		r.report(noEtcd.at(r.subject(nil, &r.inv.Cluster), "No host has the role \"etcd\"."))
+		r.Report(problem.NoEtcd.At(r.Subject(nil, &r.inv.Cluster), "No host has the role \"etcd\"."))
 		return
 	case n > 7:
-		r.report(manyEtcd.at(r.of(members[n-1], &members[n-1].Roles), "%s is the %dth etcd member.", members[n-1].called(), n))
+		r.Report(problem.ManyEtcd.At(r.of(members[n-1], &members[n-1].Roles), "%s is the %dth etcd member.", members[n-1].called(), n))
 	case n%2 == 0:
-		r.report(evenEtcd.at(r.of(members[n-1], &members[n-1].Roles), "%d hosts have the role \"etcd\": %s; %d members tolerate no more failures than %d.", n, listHosts(members), n, n-1))
+		r.Report(problem.EvenEtcd.At(r.of(members[n-1], &members[n-1].Roles), "%d hosts have the role \"etcd\": %s; %d members tolerate no more failures than %d.", n, listHosts(members), n, n-1))
 	}
 	r.etcdAccess(members)
 	for _, h := range r.with(RoleMaster) {
 		reachable := slices.ContainsFunc(members, func(m *hostDecl) bool {
-			return !r.good(&h.Address, &m.Address) || m.Address.Is4() == h.Address.Is4()
+			return !r.Good(&h.Address, &m.Address) || m.Address.Is4() == h.Address.Is4()
 		})
 		if !reachable {
-			r.report(etcdUnreachable.at(r.of(h, &h.Address), "%s has the %s address %s; no etcd member has one of that family.", h.called(), family(h.Address), h.Address).from(r.src[&h.Address]))
+			r.Report(problem.EtcdUnreachable.At(r.of(h, &h.Address), "%s has the %s address %s; no etcd member has one of that family.", h.called(), family(h.Address), h.Address).From(r.Src[&h.Address]))
 		}
 	}
 }
@@ -113,18 +117,18 @@ func (r *rules) etcd() {
 // enabled, it also rejects an etcd host that has the same name as an etcd user.
 func (r *rules) etcdAccess(members []*hostDecl) {
 	n, e := &r.inv.Network, &r.inv.Etcd
-	if !r.good(&e.Access, &n.Kind, &n.Store) {
+	if !r.Good(&e.Access, &n.Kind, &n.Store) {
 		return
 	}
 	if e.Access == EtcdAccessCertificates && n.Kind == NetworkFlannel && n.Store == StoreEtcd {
-		r.report(openEtcd.at(r.subject(&e.Access, e), "etcd.access is %q, and network %q stores its data in etcd.", e.Access, n.Kind))
+		r.Report(problem.OpenEtcd.At(r.Subject(&e.Access, e), "etcd.access is %q, and network %q stores its data in etcd.", e.Access, n.Kind))
 	}
-	if e.Access == EtcdAccessRoles && r.good(&e.Version) && !EtcdKeepsRoles(e.Version) {
-		r.report(leakyEtcd.at(r.eitherOf(&e.Version, &e.Access), "etcd.access is %q, but etcd %s does not fully enforce roles.", e.Access, e.Version))
+	if e.Access == EtcdAccessRoles && r.Good(&e.Version) && !EtcdKeepsRoles(e.Version) {
+		r.Report(problem.LeakyEtcd.At(r.eitherOf(&e.Version, &e.Access), "etcd.access is %q, but etcd %s does not fully enforce roles.", e.Access, e.Version))
 	}
 	for _, m := range members {
-		if e.Access == EtcdAccessRoles && r.good(&m.Name) && slices.Contains(EtcdUsers(), m.Name) {
-			r.report(etcdUserName.at(r.of(m, &m.Name), "%s has the role \"etcd\", and its name is one of the etcd users: %s.", m.called(), strings.Join(EtcdUsers(), ", ")))
+		if e.Access == EtcdAccessRoles && r.Good(&m.Name) && slices.Contains(EtcdUsers(), m.Name) {
+			r.Report(problem.EtcdUserName.At(r.of(m, &m.Name), "%s has the role \"etcd\", and its name is one of the etcd users: %s.", m.called(), strings.Join(EtcdUsers(), ", ")))
 		}
 	}
 }

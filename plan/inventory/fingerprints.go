@@ -12,6 +12,7 @@ import (
 	ctyjson "github.com/zclconf/go-cty/cty/json"
 
 	"github.com/kinstall/kinstall/internal/redact"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // Present is a fingerprint that only says that something is set. It is used for blocks, and for
@@ -54,15 +55,15 @@ func IsSecretFingerprint(fingerprint string) bool {
 }
 
 func (f fingerprinter) inventory(inv *Inventory) map[string]string {
-	for _, b := range schema().blocks {
-		if !b.apart {
+	for _, b := range topLevel().Blocks {
+		if !b.Apart {
 			f.blocks("", b, inv)
 		}
 	}
 	host := hostBlock()
-	host.blocks = nil
+	host.Blocks = nil
 	overrides := map[any]map[string]string{} // cache: most hosts point to the same Kubelet and Runtime structs
-	override := func(name string, describe func() *block, target any) {
+	override := func(name string, describe func() *schema.Block, target any) {
 		if overrides[target] == nil {
 			overrides[target] = f.differences(describe(), target)
 		}
@@ -111,54 +112,54 @@ type fingerprinter struct {
 	secret          func([]byte) string // returns the fingerprint of a value that may be secret
 }
 
-// The method blocks adds the fingerprints of all blocks of type b. The prefix is the path of the
+// blocks adds the fingerprints of all blocks of type b. The prefix is the path of the
 // enclosing block followed by a dot, or "" at the top level.
-func (f fingerprinter) blocks(prefix string, b *block, outer any) {
-	if slices.Contains(workstationSettings, prefix+b.name) {
+func (f fingerprinter) blocks(prefix string, b *schema.Block, outer any) {
+	if slices.Contains(workstationSettings, prefix+b.Name) {
 		return
 	}
-	for _, target := range b.written(outer) {
-		path, value := prefix+b.name, Present
+	for _, target := range b.Written(outer) {
+		path, value := prefix+b.Name, Present
 		switch {
-		case b.label != nil && b.many:
-			path += " " + strconv.Quote(*b.labelOf(target))
-		case b.label != nil:
-			value = strconv.Quote(*b.labelOf(target))
+		case b.Label != nil && b.Many:
+			path += " " + strconv.Quote(*b.LabelOf(target))
+		case b.Label != nil:
+			value = strconv.Quote(*b.LabelOf(target))
 		}
 		f.all[path] = value
 		f.body(path, b, target)
 	}
 }
 
-func (f fingerprinter) body(path string, b *block, target any) {
-	for _, a := range b.attrs {
-		name := path + "." + a.name
-		if a.alias || a.meta || a.refusal != nil || !b.has(a, target) || slices.Contains(workstationSettings, name) {
+func (f fingerprinter) body(path string, b *schema.Block, target any) {
+	for _, a := range b.Attrs {
+		name := path + "." + a.Name
+		if a.Alias || a.Meta || a.Refusal != nil || !b.Has(a, target) || slices.Contains(workstationSettings, name) {
 			continue
 		}
-		switch v := valueOf(a.at(target)); {
-		case v == cty.NilVal || isEmpty(v) || v.RawEquals(cty.False) && a.fallback == "" && a.computed == "":
-		case slices.Contains(opaqueAttributes, a.name) || name == "backup.after":
+		switch v := valueOf(a.At(target)); {
+		case v == cty.NilVal || isEmpty(v) || v.RawEquals(cty.False) && a.Fallback == "" && a.Computed == "":
+		case slices.Contains(opaqueAttributes, a.Name) || name == "backup.after":
 			f.all[name] = f.secret([]byte(jsonText(v)))
-		case slices.Contains(localPathKinds, a.kind.name):
+		case slices.Contains(localPathKinds, a.Kind.Name):
 			flatten(name, v, f.localFile)
-		case a.name == "args" || a.name == "settings":
+		case a.Name == "args" || a.Name == "settings":
 			flatten(name, v, f.freeForm)
 		default:
 			flatten(name, v, f.value)
 		}
 	}
-	for _, nested := range b.blocks {
+	for _, nested := range b.Blocks {
 		f.blocks(path+".", nested, target)
 	}
 }
 
 // differences returns the fingerprints of the settings in a host's block that differ from the
 // top-level block.
-func (f fingerprinter) differences(b *block, target any) map[string]string {
+func (f fingerprinter) differences(b *schema.Block, target any) map[string]string {
 	own := f
 	own.all = map[string]string{}
-	own.body(b.name, b, target)
+	own.body(b.Name, b, target)
 	for path, value := range own.all {
 		if f.all[path] == value {
 			delete(own.all, path)

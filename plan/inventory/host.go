@@ -11,6 +11,9 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // The roles of hosts. A host may have several. A worker runs a kubelet but no control plane. A
@@ -91,7 +94,7 @@ func (h Host) IsNode() bool { return h.Has(RoleMaster) || h.Has(RoleWorker) }
 // for nodes and for hosts with the role "container".
 func (h Host) RunsContainers() bool { return h.IsNode() || h.Has(RoleContainer) }
 
-// The method `matches` reports whether the host has all of the labels and at least one of the
+// matches reports whether the host has all of the labels and at least one of the
 // roles. An empty list of roles matches any host.
 func (h Host) matches(roles []string, labels map[string]string) bool {
 	if len(roles) > 0 && !slices.ContainsFunc(roles, h.Has) {
@@ -116,25 +119,25 @@ type hostDecl struct {
 	header hcl.Range
 }
 
-// The method `called` returns a phrase that identifies the host in messages. If the host has no
+// called returns a phrase that identifies the host in messages. If the host has no
 // valid name, the phrase gives the position of its block.
 func (h *hostDecl) called() string {
 	if h.Name == "" {
-		return fmt.Sprintf("the host at %s", place(h.header))
+		return fmt.Sprintf("the host at %s", schema.Place(h.header))
 	}
 	return fmt.Sprintf("host %q", h.Name)
 }
 
-func hostBlock() *block {
-	return &block{
-		name:     "host",
-		doc:      "One machine, or a group of similar machines if you set count or for_each.",
-		required: true,
-		many:     true,
-		apart:    true,
-		label: &label{name: "NAME", doc: "The name of the host and of its Kubernetes node (RFC 1123, at most 63 characters). The hosts of a group are named NAME-0, NAME-1 … or NAME-KEY, unless you set name.",
-			kind: text("name", hostName)},
-		example: `host "huashan" {
+func hostBlock() *schema.Block {
+	return &schema.Block{
+		Name:     "host",
+		Doc:      "One machine, or a group of similar machines if you set count or for_each.",
+		Required: true,
+		Many:     true,
+		Apart:    true,
+		Label: &schema.Label{Name: "NAME", Doc: "The name of the host and of its Kubernetes node (RFC 1123, at most 63 characters). The hosts of a group are named NAME-0, NAME-1 … or NAME-KEY, unless you set name.",
+			Kind: schema.Text("name", schema.HostName)},
+		Example: `host "huashan" {
   address = "10.27.52.80"
   roles   = ["worker"]
   labels  = { zone = "north" }
@@ -157,73 +160,73 @@ host "db" {
   roles    = ["worker"]
   labels   = { zone = each.key }
 }`,
-		attrs: []attr{
-			{name: "count", kind: kind{name: "number"}, meta: true,
-				doc:     "Number of hosts in the group. Inside the block, count.index is 0, 1, 2 …",
-				example: `3`},
-			{name: "for_each", kind: kind{name: "map, or set or list of strings"}, meta: true,
-				doc:     "Creates a host for each element. each.key and each.value are the element's key and value; for a set or list, both are the element itself.",
-				example: `{ north = "10.27.54.10" }`},
-			{name: "name", kind: text("name", hostName), computed: "the label; in groups NAME-INDEX or NAME-KEY", meta: true,
-				doc:     "Overrides the name that is derived from the label.",
-				example: `"rack${count.index}"`},
-			{name: "hostname", kind: text("hostname", machineName), computed: "the host's name",
-				doc:     "The machine's hostname, if it differs from the host's name. The plan checks the hostname, and preparation.set_hostname sets it. You don't need this attribute if the names differ only in case or by a domain suffix. The node is always named after the host block.",
-				example: `"K8SMST1"`},
-			{name: "address", kind: address(), required: true,
-				doc:     "The host's IP address in the cluster. Other hosts connect to it. kinstall also uses it for SSH, unless you set `ssh { address }`.",
-				example: `"10.27.52.80"`},
-			{name: "address_v6", kind: addressV6(),
-				doc:     "The host's IPv6 address in a dual-stack cluster (see cluster.pod_cidr_v6), on the same interface as address. With dual-stack, every host that runs containers needs one.",
-				example: `"fd00:27:52::80"`},
-			{name: "architecture", kind: choice(ArchitectureAMD64, ArchitectureARM64), fallback: `"amd64"`,
-				doc:     "CPU architecture. A cluster can have hosts of both architectures.",
-				example: `"arm64"`},
-			{name: "roles", kind: roleList(),
-				computed: "none, for a host that is only a load balancer",
-				doc:      "`etcd`: an etcd member. `control-plane`: API server, controller manager, scheduler and kubelet. `master`: an alias of `control-plane`; `kinstall validate -resolved` prints this spelling. `worker`: a kubelet. `container`: a container runtime and the network, without Kubernetes. An inventory with only `container` hosts needs no cluster.version and no control plane, and needs etcd only for flannel.",
-				example:  `["etcd", "control-plane"]`},
-			{name: "pool", kind: text("name", dnsLabel), computed: "none",
-				doc:     "The host's node pool. The host inherits the pool's settings and can override them. In a group you can use an expression: `count.index < 2 ? \"gpu\" : null`.",
-				example: `"gpu"`},
-			{name: "labels", kind: labelMap(), computed: "control-plane nodes: `{ \"node-role.kubernetes.io/control-plane\" = \"\" }`",
-				field:   "Own.Labels",
-				doc:     "Node labels, added to the default label and the pool's labels. The value null removes an inherited label.",
-				example: `{ zone = "north" }`},
-			{name: "taints", kind: taints(), computed: "the pool's taints; otherwise, on control-plane nodes, `[\"node-role.kubernetes.io/control-plane:NoSchedule\"]`",
-				field:   "Own.Taints",
-				doc:     "All taints of the node, as KEY[=VALUE]:EFFECT. The list replaces the pool's taints and the default. `taints = []` lets pods run on a control-plane node.",
-				example: `["dedicated=db:NoSchedule"]`},
-			{name: "state", kind: choice(StateActive, StateCordoned, StateDrained), fallback: `"active"`,
-				doc:     "`active`: the node is schedulable. `cordoned`: no new pods are scheduled on it. `drained`: its pods are also evicted, as far as PodDisruptionBudgets allow; static pods and DaemonSet pods stay. kinstall does not uncordon a node that someone else has cordoned. See [Hosts](../guides/hosts.md).",
-				example: `"drained"`},
-			{name: "pod_subnet", kind: prefix(), computed: "allocated and recorded in the lock file",
-				doc:     "A fixed pod subnet for this node. It must be inside pod_cidr.",
-				example: `"10.244.7.0/24"`},
-			{name: "pod_subnet_v6", kind: prefixV6(), computed: "with pod_cidr_v6: allocated and recorded in the lock file",
-				doc:     "A fixed IPv6 pod subnet for this node. It must be inside pod_cidr_v6.",
-				example: `"fd00:10:244:7::/64"`},
-			{name: "tunnel_address", kind: interfaceAddress(), computed: "the host's address",
-				doc:     "With network \"openvswitch\": the host's tunnel endpoint, with its prefix length. With datapath = \"userspace\" it is required, and kinstall assigns it on the host.",
-				example: `"10.92.0.11/24"`},
+		Attrs: []schema.Attr{
+			{Name: "count", Kind: schema.Kind{Name: "number"}, Meta: true,
+				Doc:     "Number of hosts in the group. Inside the block, count.index is 0, 1, 2 …",
+				Example: `3`},
+			{Name: "for_each", Kind: schema.Kind{Name: "map, or set or list of strings"}, Meta: true,
+				Doc:     "Creates a host for each element. each.key and each.value are the element's key and value; for a set or list, both are the element itself.",
+				Example: `{ north = "10.27.54.10" }`},
+			{Name: "name", Kind: schema.Text("name", schema.HostName), Computed: "the label; in groups NAME-INDEX or NAME-KEY", Meta: true,
+				Doc:     "Overrides the name that is derived from the label.",
+				Example: `"rack${count.index}"`},
+			{Name: "hostname", Kind: schema.Text("hostname", machineName), Computed: "the host's name",
+				Doc:     "The machine's hostname, if it differs from the host's name. The plan checks the hostname, and preparation.set_hostname sets it. You don't need this attribute if the names differ only in case or by a domain suffix. The node is always named after the host block.",
+				Example: `"K8SMST1"`},
+			{Name: "address", Kind: schema.Address(), Required: true,
+				Doc:     "The host's IP address in the cluster. Other hosts connect to it. kinstall also uses it for SSH, unless you set `ssh { address }`.",
+				Example: `"10.27.52.80"`},
+			{Name: "address_v6", Kind: schema.AddressV6(),
+				Doc:     "The host's IPv6 address in a dual-stack cluster (see cluster.pod_cidr_v6), on the same interface as address. With dual-stack, every host that runs containers needs one.",
+				Example: `"fd00:27:52::80"`},
+			{Name: "architecture", Kind: schema.Choice(ArchitectureAMD64, ArchitectureARM64), Fallback: `"amd64"`,
+				Doc:     "CPU architecture. A cluster can have hosts of both architectures.",
+				Example: `"arm64"`},
+			{Name: "roles", Kind: roleList(),
+				Computed: "none, for a host that is only a load balancer",
+				Doc:      "`etcd`: an etcd member. `control-plane`: API server, controller manager, scheduler and kubelet. `master`: an alias of `control-plane`; `kinstall validate -resolved` prints this spelling. `worker`: a kubelet. `container`: a container runtime and the network, without Kubernetes. An inventory with only `container` hosts needs no cluster.version and no control plane, and needs etcd only for flannel.",
+				Example:  `["etcd", "control-plane"]`},
+			{Name: "pool", Kind: schema.Text("name", schema.DNSLabel), Computed: "none",
+				Doc:     "The host's node pool. The host inherits the pool's settings and can override them. In a group you can use an expression: `count.index < 2 ? \"gpu\" : null`.",
+				Example: `"gpu"`},
+			{Name: "labels", Kind: labelMap(), Computed: "control-plane nodes: `{ \"node-role.kubernetes.io/control-plane\" = \"\" }`",
+				Field:   "Own.Labels",
+				Doc:     "Node labels, added to the default label and the pool's labels. The value null removes an inherited label.",
+				Example: `{ zone = "north" }`},
+			{Name: "taints", Kind: taints(), Computed: "the pool's taints; otherwise, on control-plane nodes, `[\"node-role.kubernetes.io/control-plane:NoSchedule\"]`",
+				Field:   "Own.Taints",
+				Doc:     "All taints of the node, as KEY[=VALUE]:EFFECT. The list replaces the pool's taints and the default. `taints = []` lets pods run on a control-plane node.",
+				Example: `["dedicated=db:NoSchedule"]`},
+			{Name: "state", Kind: schema.Choice(StateActive, StateCordoned, StateDrained), Fallback: `"active"`,
+				Doc:     "`active`: the node is schedulable. `cordoned`: no new pods are scheduled on it. `drained`: its pods are also evicted, as far as PodDisruptionBudgets allow; static pods and DaemonSet pods stay. kinstall does not uncordon a node that someone else has cordoned. See [Hosts](../guides/hosts.md).",
+				Example: `"drained"`},
+			{Name: "pod_subnet", Kind: schema.Prefix(), Computed: "allocated and recorded in the lock file",
+				Doc:     "A fixed pod subnet for this node. It must be inside pod_cidr.",
+				Example: `"10.244.7.0/24"`},
+			{Name: "pod_subnet_v6", Kind: schema.PrefixV6(), Computed: "with pod_cidr_v6: allocated and recorded in the lock file",
+				Doc:     "A fixed IPv6 pod subnet for this node. It must be inside pod_cidr_v6.",
+				Example: `"fd00:10:244:7::/64"`},
+			{Name: "tunnel_address", Kind: interfaceAddress(), Computed: "the host's address",
+				Doc:     "With network \"openvswitch\": the host's tunnel endpoint, with its prefix length. With datapath = \"userspace\" it is required, and kinstall assigns it on the host.",
+				Example: `"10.92.0.11/24"`},
 		},
-		blocks: append(nodeBlocks("this host", "Own."), sshBlock(true)),
+		Blocks: append(nodeBlocks("this host", "Own."), sshBlock(true)),
 	}
 }
 
-// The method hosts decodes all host blocks, and expands each host group into its hosts.
-func (d *decoder) hosts(body *hclsyntax.Body, sc scope) []*hostDecl {
+// hosts decodes all host blocks, and expands each host group into its hosts.
+func (d *decoder) hosts(body *hclsyntax.Body, sc schema.Scope) []*hostDecl {
 	var hosts []*hostDecl
 	b := hostBlock()
 	for _, blk := range body.Blocks {
-		if blk.Type != b.name {
+		if blk.Type != b.Name {
 			continue
 		}
 		if len(blk.Labels) != 1 {
 			d.hostsUnknown = true // decoder.labels has already reported the wrong number of labels
 			continue
 		}
-		members, ok := d.members(blk, sc)
+		members, ok := d.Members(blk, sc)
 		if !ok {
 			d.hostsUnknown = true
 		}
@@ -234,29 +237,29 @@ func (d *decoder) hosts(body *hclsyntax.Body, sc scope) []*hostDecl {
 	return hosts
 }
 
-// The method host decodes a single host or one member of a host group.
-func (d *decoder) host(b *block, blk *hclsyntax.Block, m member) *hostDecl {
+// host decodes a single host or one member of a host group.
+func (d *decoder) host(b *schema.Block, blk *hclsyntax.Block, m schema.Member) *hostDecl {
 	h := &hostDecl{header: blk.DefRange()}
 	name := cty.StringVal(blk.Labels[0])
-	if m.suffix != "" {
-		name = cty.StringVal(blk.Labels[0] + "-" + m.suffix)
+	if m.Suffix != "" {
+		name = cty.StringVal(blk.Labels[0] + "-" + m.Suffix)
 	}
-	d.src[&h.Name] = m.origin
+	d.Src[&h.Name] = m.Origin
 	if a := blk.Body.Attributes["name"]; a != nil {
-		v, ok := d.eval(a.Expr, m.scope)
+		v, ok := d.Eval(a.Expr, m.Scope)
 		switch {
 		case !ok || !v.IsWhollyKnown():
-			d.bad[&h.Name] = true
+			d.Bad[&h.Name] = true
 		case !v.IsNull():
-			d.src[&h.Name] = origin{a.Expr.Range(), a.Expr, m.scope.ctx}
+			d.Src[&h.Name] = problem.Origin{Range: a.Expr.Range(), Expr: a.Expr, Ctx: m.Scope.Ctx}
 			name = v
 		}
 	}
-	if d.good(&h.Name) {
-		nameAttr, _ := b.attr("name")
-		d.store(nameAttr.kind, name, &h.Name)
+	if d.Good(&h.Name) {
+		nameAttr, _ := b.Attr("name")
+		d.Store(nameAttr.Kind, name, &h.Name)
 	}
-	d.body(b, blk.Body, blk.DefRange(), h, m.scope)
+	d.Body(b, blk.Body, blk.DefRange(), h, m.Scope)
 	return h
 }
 
@@ -269,7 +272,7 @@ func (h *hostDecl) resolve(d *decoder) Host {
 	return h.Host
 }
 
-// The function declare converts a finished Host back to a hostDecl, and is the inverse of
+// declare converts a finished Host back to a hostDecl, and is the inverse of
 // hostDecl.resolve. The result has no pool, and omits the host's kubelet and runtime overrides.
 func declare(host Host) *hostDecl {
 	h := &hostDecl{Host: host, Own: nodeSettings{Labels: make(map[string]*string), Taints: host.Taints}}
@@ -286,19 +289,19 @@ func (r *rules) uniqueHosts() {
 	names := make(map[string]*hostDecl)
 	addresses := make(map[netip.Addr]*hostDecl)
 	for _, h := range r.hosts {
-		if r.good(&h.Name) {
+		if r.Good(&h.Name) {
 			if other := names[h.Name]; other != nil {
-				r.report(duplicateName.at(r.of(h, &h.Name), "%q is already the name of the host at %s.", h.Name, place(*r.of(other, &other.Name))).from(r.src[&h.Name]))
+				r.Report(problem.DuplicateName.At(r.of(h, &h.Name), "%q is already the name of the host at %s.", h.Name, schema.Place(*r.of(other, &other.Name))).From(r.Src[&h.Name]))
 			} else {
 				names[h.Name] = h
 			}
 		}
 		for _, address := range []*netip.Addr{&h.Address, &h.AddressV6} {
-			if !r.good(address) || !address.IsValid() {
+			if !r.Good(address) || !address.IsValid() {
 				continue
 			}
 			if holder := addresses[*address]; holder != nil {
-				r.report(duplicateAddress.at(r.of(h, address), "%s is already the address of %s (%s).", address, holder.called(), r.place(holding(holder, *address))).from(r.src[address]))
+				r.Report(problem.DuplicateAddress.At(r.of(h, address), "%s is already the address of %s (%s).", address, holder.called(), r.Place(holding(holder, *address))).From(r.Src[address]))
 			} else {
 				addresses[*address] = h
 			}
@@ -308,27 +311,27 @@ func (r *rules) uniqueHosts() {
 
 func (r *rules) roles() {
 	for _, h := range r.hosts {
-		if !r.good(&h.Roles) {
+		if !r.Good(&h.Roles) {
 			continue
 		}
 		if h.Has(RoleMaster) && h.Has(RoleWorker) {
-			r.report(roleConflict.at(r.of(h, &h.Roles), "%s is both a control-plane node and a worker.", h.called()).from(r.src[&h.Roles]))
+			r.Report(problem.RoleConflict.At(r.of(h, &h.Roles), "%s is both a control-plane node and a worker.", h.called()).From(r.Src[&h.Roles]))
 		}
 		if h.Has(RoleContainer) && h.IsNode() {
-			r.report(roleConflict.at(r.of(h, &h.Roles), "%s is a node and has the role \"container\".", h.called()).
-				advise("Remove \"container\". Every node already has a container runtime.").from(r.src[&h.Roles]))
+			r.Report(problem.RoleConflict.At(r.of(h, &h.Roles), "%s is a node and has the role \"container\".", h.called()).
+				Advise("Remove \"container\". Every node already has a container runtime.").From(r.Src[&h.Roles]))
 		}
 		if len(h.Roles) == 0 && !r.carriesBalancer(h) {
-			r.report(idleHost.at(r.of(h, &h.Roles), "%s has no role.", h.called()))
+			r.Report(problem.IdleHost.At(r.of(h, &h.Roles), "%s has no role.", h.called()))
 		}
 	}
 	for _, h := range r.hosts {
-		if r.good(&h.Roles, &h.State) && r.isSet(&h.State) && h.State != StateActive && !h.IsNode() {
-			r.report(stateOfNoNode.at(r.of(h, &h.State), "%s is %s, but it is not a node: it has neither the role \"worker\" nor \"control-plane\".", h.called(), h.State).from(r.src[&h.State]))
+		if r.Good(&h.Roles, &h.State) && r.IsSet(&h.State) && h.State != StateActive && !h.IsNode() {
+			r.Report(problem.StateOfNoNode.At(r.of(h, &h.State), "%s is %s, but it is not a node: it has neither the role \"worker\" nor \"control-plane\".", h.called(), h.State).From(r.Src[&h.State]))
 		}
 	}
 	if r.rolesKnown() && !r.standalone() && len(r.with(RoleMaster)) == 0 {
-		r.report(noMaster.at(r.subject(nil, &r.inv.Cluster), "No host has the role \"control-plane\"."))
+		r.Report(problem.NoMaster.At(r.Subject(nil, &r.inv.Cluster), "No host has the role \"control-plane\"."))
 	}
 }
 
@@ -337,10 +340,32 @@ func (r *rules) roles() {
 var machineNameForm = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,62}[A-Za-z0-9])?$`)
 
 // machineName accepts a hostname as defined in hostname(7).
-func machineName(s string) *problem {
+func machineName(s string) *problem.Problem {
 	if !machineNameForm.MatchString(s) || strings.Contains(s, "..") {
-		return problemf(invalidName, "%s is not a valid hostname: expected at most 64 letters, digits, '-', '_' and '.', beginning and ending with a letter or digit.", quote(s)).
-			advise("`hostname` on the machine prints its name.")
+		return problem.InvalidName.New("%s is not a valid hostname: expected at most 64 letters, digits, '-', '_' and '.', beginning and ending with a letter or digit.", problem.Quote(s)).
+			Advise("`hostname` on the machine prints its name.")
 	}
 	return nil
+}
+
+// roleControlPlane is the recommended spelling of RoleMaster. It occurs only in inventory files.
+const roleControlPlane = "control-plane"
+
+// roleList returns the attribute type for a list of roles. It stores the role "control-plane" as
+// RoleMaster, so that both spellings give the same plan, the same fingerprints and the same files
+// on hosts.
+func roleList() schema.Kind {
+	k := schema.List("roles", schema.OneOf(RoleEtcd, roleControlPlane, RoleMaster, RoleWorker, RoleContainer), false)
+	store := k.Set
+	k.Set = func(e schema.Env, v cty.Value, dst any) []*problem.Problem {
+		problems := store(e, v, dst)
+		roles := dst.(*[]string)
+		if i := slices.Index(*roles, roleControlPlane); i >= 0 {
+			(*roles)[i] = RoleMaster
+		}
+		slices.Sort(*roles)
+		*roles = slices.Compact(*roles)
+		return problems
+	}
+	return k
 }

@@ -5,14 +5,8 @@
 // there is no error, the Inventory is complete: defaults are filled in, references resolve and all
 // values are valid, so later stages need not check again. Callers must not modify it.
 //
-// Each inventory block has one Go file with its struct, schema, computed defaults and checks. The
-// other files are:
-//   - load.go: Load, which decodes, fills in defaults and validates.
-//   - schema.go, decode.go: the description of all blocks, and the decoder that follows it.
-//   - kinds.go: attribute types (the Go type kind).
-//   - grammar.go, names.go, paths.go: validators for strings (the Go type grammar).
-//   - validate.go: the list of checks that involve several attributes.
-//   - problems.go: the classes of errors and warnings.
+// Each block has one Go file with its struct, schema, computed defaults and checks. load.go runs
+// the decoder of package schema, and validate.go lists the checks that involve several attributes.
 package inventory
 
 import (
@@ -22,6 +16,10 @@ import (
 	"strings"
 
 	"github.com/hashicorp/hcl/v2/hclsyntax"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/access"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
+	"github.com/kinstall/kinstall/plan/inventory/internal/upstream"
 )
 
 // Inventory is the desired configuration of a cluster and its hosts.
@@ -151,15 +149,15 @@ func HostBlock(name string) string { return fmt.Sprintf("host %q", name) }
 
 // places returns the value of Inventory.Places: the position of each host, and of each top-level
 // block that may occur only once.
-func places(root *block, body *hclsyntax.Body, hosts []*hostDecl) map[string]string {
+func places(root *schema.Block, body *hclsyntax.Body, hosts []*hostDecl) map[string]string {
 	all := map[string]string{}
 	for _, b := range body.Blocks {
-		if described := root.nested(b.Type); described != nil && !described.many {
-			all[b.Type] = place(b.DefRange())
+		if described := root.Nested(b.Type); described != nil && !described.Many {
+			all[b.Type] = schema.Place(b.DefRange())
 		}
 	}
 	for _, h := range hosts {
-		all[HostBlock(h.Name)] = place(h.header)
+		all[HostBlock(h.Name)] = schema.Place(h.header)
 	}
 	return all
 }
@@ -170,3 +168,44 @@ var starter string
 // Starter returns a commented inventory for `kinstall init`. It is valid, but its addresses are
 // placeholders.
 func Starter() []byte { return []byte(starter) }
+
+// topLevel returns the description of all top-level blocks, in the order in which Resolved writes
+// them. Most blocks are decoded into an Inventory, but each `host` block is decoded into a
+// hostDecl. `variable` and `locals` blocks are decoded before all others.
+func topLevel() *schema.Block {
+	return &schema.Block{
+		Place: "at the top of an inventory",
+		Blocks: []*schema.Block{
+			clusterBlock(),
+			sshBlock(false),
+			etcdBlock(),
+			backupBlock(),
+			networkBlock(),
+			runtimeBlock(),
+			loadBalancerBlock(),
+			artifactsBlock(),
+			pkiBlock(),
+			componentBlock("api_server", "kube-apiserver", "max-requests-inflight", "800", upstream.OwnedAPIServerArgs),
+			access.AuthenticationBlock(),
+			access.AuthorizationBlock(),
+			access.AuditBlock(),
+			access.AdmissionBlock(),
+			access.AtRestBlock(),
+			componentBlock("controller_manager", "kube-controller-manager", "terminated-pod-gc-threshold", "500", upstream.OwnedControllerManagerArgs),
+			componentBlock("scheduler", "kube-scheduler", "v", "2", upstream.OwnedSchedulerArgs),
+			kubeletBlock(),
+			kubeProxyBlock(),
+			metricsBlock(),
+			dnsBlock(),
+			preparationBlock(),
+			rolloutBlock(),
+			addonBlock(),
+			removedBlock(),
+			stepBlock(),
+			poolBlock(),
+			hostBlock(),
+			schema.VariableBlock(),
+			schema.LocalsBlock(),
+		},
+	}
+}

@@ -19,11 +19,14 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/hashicorp/hcl/v2/hclwrite"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 var update = flag.Bool("update", false, "rewrite golden files and docs/reference/inventory*.md")
 
-// The type `virtual` is an in-memory file system. Its paths are the same on every machine.
+// virtual is an in-memory file system. Its paths are the same on every machine.
 type virtual map[string]string
 
 func (v virtual) read(path string) ([]byte, error) {
@@ -260,59 +263,59 @@ func TestInvalidInventories(t *testing.T) {
 		return
 	}
 	// These classes need input that can't be stored in a testdata folder. Other tests cover them.
-	elsewhere := map[*problemClass]bool{fileUnreadable: true, fileTooLarge: true, nestedTooDeep: true, tooMuch: true}
-	elsewhere[singlePoint] = true // this class is reported only with Options.Availability
-	elsewhere[endOfLife] = true   // this class is reported only with Options.Now
-	for _, e := range problemClasses {
-		if !seen[e.summary] && !elsewhere[e] {
-			t.Errorf("no case for %q", e.summary)
+	elsewhere := map[*problem.Class]bool{problem.FileUnreadable: true, problem.FileTooLarge: true, problem.NestedTooDeep: true, problem.TooMuch: true}
+	elsewhere[problem.SinglePoint] = true // this class is reported only with Options.Availability
+	elsewhere[problem.EndOfLife] = true   // this class is reported only with Options.Now
+	for _, e := range problem.Classes {
+		if !seen[e.Summary] && !elsewhere[e] {
+			t.Errorf("no case for %q", e.Summary)
 		}
 	}
 }
 
 func TestProblemClassesAreComplete(t *testing.T) {
 	seen := make(map[string]bool)
-	for _, e := range problemClasses {
-		if e.summary == "" || e.meaning == "" || e.hint == "" || e.severity == hcl.DiagInvalid {
+	for _, e := range problem.Classes {
+		if e.Summary == "" || e.Meaning == "" || e.Hint == "" || e.Severity == hcl.DiagInvalid {
 			t.Errorf("not explained: %+v", e)
 		}
-		if seen[e.summary] {
-			t.Errorf("the summary %q occurs twice", e.summary)
+		if seen[e.Summary] {
+			t.Errorf("the summary %q occurs twice", e.Summary)
 		}
-		seen[e.summary] = true
+		seen[e.Summary] = true
 	}
 }
 
 // TestSchema checks that every block is documented, and that every attribute has documentation, an
 // example and a type. No attribute may be defined twice.
 func TestSchema(t *testing.T) {
-	var walk func(where string, b *block)
-	walk = func(where string, b *block) {
-		where += "/" + b.name
-		if b.doc == "" {
+	var walk func(where string, b *schema.Block)
+	walk = func(where string, b *schema.Block) {
+		where += "/" + b.Name
+		if b.Doc == "" {
 			t.Errorf("%s has no doc", where)
 		}
 		seen := make(map[string]bool)
-		for _, a := range b.attrs {
-			if a.doc == "" || a.shown() == "" || a.kind.name == "" {
-				t.Errorf("%s.%s: doc, example and type are needed", where, a.name)
+		for _, a := range b.Attrs {
+			if a.Doc == "" || a.Shown() == "" || a.Kind.Name == "" {
+				t.Errorf("%s.%s: doc, example and type are needed", where, a.Name)
 			}
-			labels := a.labels
+			labels := a.Labels
 			if len(labels) == 0 {
 				labels = []string{""}
 			}
 			for _, label := range labels {
-				if seen[a.name+" "+label] || seen[a.name+" "] {
-					t.Errorf("%s.%s is defined twice", where, a.name)
+				if seen[a.Name+" "+label] || seen[a.Name+" "] {
+					t.Errorf("%s.%s is defined twice", where, a.Name)
 				}
-				seen[a.name+" "+label] = true
+				seen[a.Name+" "+label] = true
 			}
 		}
-		for _, n := range b.blocks {
+		for _, n := range b.Blocks {
 			walk(where, n)
 		}
 	}
-	for _, b := range schema().blocks {
+	for _, b := range topLevel().Blocks {
 		walk("", b)
 	}
 }
@@ -323,24 +326,24 @@ func TestSchemaExamples(t *testing.T) {
 	base := func(extra string) string {
 		return fmt.Sprintf("cluster \"c\" {\n version = \"1.36.3\"\n}\nhost \"shaolin\" {\n address = \"10.1.0.1\"\n roles = [\"etcd\", \"master\"]\n}\n%s\n", extra)
 	}
-	for _, b := range schema().blocks {
-		if b.many || b.name == "cluster" || b.name == "load_balancer" {
+	for _, b := range topLevel().Blocks {
+		if b.Many || b.Name == "cluster" || b.Name == "load_balancer" {
 			continue
 		}
-		t.Run(b.name, func(t *testing.T) {
-			mustLoad(t, base(b.example))
-			for _, a := range b.attrs {
-				if a.refusal != nil || a.name == "token_file" || a.name == "abac_policy_file" {
+		t.Run(b.Name, func(t *testing.T) {
+			mustLoad(t, base(b.Example))
+			for _, a := range b.Attrs {
+				if a.Refusal != nil || a.Name == "token_file" || a.Name == "abac_policy_file" {
 					continue // these attributes are valid only together with allow_static_tokens or allow_abac
 				}
 				label := ""
-				if b.label != nil {
-					label = map[string]string{"network": `"routes"`, "runtime": `"containerd"`}[b.name]
+				if b.Label != nil {
+					label = map[string]string{"network": `"routes"`, "runtime": `"containerd"`}[b.Name]
 				}
-				if len(a.labels) > 0 {
-					label = quoted(a.labels[0])
+				if len(a.Labels) > 0 {
+					label = schema.Quoted(a.Labels[0])
 				}
-				mustLoad(t, base(fmt.Sprintf("%s %s {\n %s = %s\n}", b.name, label, a.name, a.shown())))
+				mustLoad(t, base(fmt.Sprintf("%s %s {\n %s = %s\n}", b.Name, label, a.Name, a.Shown())))
 			}
 		})
 	}
@@ -373,9 +376,9 @@ func TestStarterInventoryLoads(t *testing.T) {
 }
 
 func TestReferenceIsUpToDate(t *testing.T) {
-	for _, b := range schema().blocks {
-		if pageOf(b.name) == "" {
-			t.Errorf("the block %s is on no page of the reference: add it to referencePages", b.name)
+	for _, b := range topLevel().Blocks {
+		if pageOf(b.Name) == "" {
+			t.Errorf("the block %s is on no page of the reference: add it to referencePages", b.Name)
 		}
 	}
 	for file, page := range reference() {
@@ -411,7 +414,7 @@ func TestUnusableInventoryFiles(t *testing.T) {
 	}{
 		"missing":    {virtual{}.read, "File not readable"},
 		"unreadable": {deny, "permission denied"},
-		"large":      {virtual{testPath: strings.Repeat("#", maxSource+1)}.read, "File too large"},
+		"large":      {virtual{testPath: strings.Repeat("#", schema.MaxSource+1)}.read, "File too large"},
 		"deep":       {virtual{testPath: "x = " + strings.Repeat("[", 1<<20)}.read, "Nesting too deep"},
 		"long":       {virtual{testPath: "locals {\n x = 1" + strings.Repeat("+1", 1<<20) + "\n}"}.read, "Nesting too deep"},
 		"templates":  {virtual{testPath: "x = " + strings.Repeat(`"${`, 1<<18)}.read, "Nesting too deep"},
@@ -569,7 +572,7 @@ func TestEndpointDefaults(t *testing.T) {
 }
 
 func TestDataDirectory(t *testing.T) {
-	grammar := dataDirectory("etcd")
+	grammar := schema.DataDirectory("etcd")
 	for _, good := range []string{"/var/lib/etcd", "/var/lib/etcd/data", "/var/lib/etcd2", "/srv/etcd", "/data/etcd", "/mnt/disk/etcd", "/home/etcd/data", "/opt/etcd", "/var/etcd"} {
 		if f := grammar(good); f != nil {
 			t.Errorf("%s is refused: %s", good, f.Detail)
@@ -594,7 +597,7 @@ func TestDiagnosticCount(t *testing.T) {
 	}
 	_, _, diags := loadText(text.String(), Options{})
 	errors, warnings := Count(diags)
-	if errors < 200 || errors > 205 || warnings != 0 || len(diags) > maxDiagnostics+1 {
+	if errors < 200 || errors > 205 || warnings != 0 || len(diags) > problem.MaxDiagnostics+1 {
 		t.Errorf("%d errors and %d warnings in %d diagnostics", errors, warnings, len(diags))
 	}
 }

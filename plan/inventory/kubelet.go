@@ -4,6 +4,10 @@ import (
 	"reflect"
 
 	kubeletconfig "k8s.io/kubelet/config/v1beta1"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
+	"github.com/kinstall/kinstall/plan/inventory/internal/upstream"
 )
 
 // The ways in which kubelets get their certificates.
@@ -28,32 +32,32 @@ type Kubelet struct {
 	Settings         map[string]any // merged over the generated KubeletConfiguration (JSON-like values)
 }
 
-func kubeletBlock() *block {
-	return &block{
-		name: "kubelet",
-		doc:  "Kubelet settings for all nodes. Pools and hosts can override args and settings.",
-		example: `kubelet {
+func kubeletBlock() *schema.Block {
+	return &schema.Block{
+		Name: "kubelet",
+		Doc:  "Kubelet settings for all nodes. Pools and hosts can override args and settings.",
+		Example: `kubelet {
   settings = {
     maxPods      = 200
     evictionHard = { "memory.available" = "200Mi" }
   }
 }`,
-		attrs: []attr{
-			{name: "certificates", clusterWide: true, kind: choice(CertificatesPlanned, CertificatesRotated), computed: "`rotated`; `planned` if an external signer holds the key of the CA `kubernetes`",
-				doc:     "How kubelet client certificates are renewed. `rotated`: kubelets renew them automatically through the API. `planned`: kinstall renews them when you run it. See [Node certificates](../concepts/node-certificates.md).",
-				example: quoted(CertificatesPlanned)},
-			{name: "serving_certificates", clusterWide: true, kind: choice(CertificatesPlanned, CertificatesRequested), fallback: quoted(CertificatesPlanned),
-				doc:     "How kubelets get the serving certificates for logs, exec and metrics. `planned`: kinstall issues them when you run it. `requested`: kubelets submit certificate signing requests (CSRs) to the cluster. `apply` and `kinstall approve` approve the CSRs that match the inventory; run `kinstall approve` from a timer. See [Node certificates](../concepts/node-certificates.md).",
-				example: quoted(CertificatesRequested)},
-			{name: "graceful_shutdown", clusterWide: true, kind: choice("on", "off"), computed: "`on` if the lock file has `graceful_shutdown = true`, as in every new cluster",
-				doc:     "Whether kubelets stop their pods before the host shuts down. See [Graceful node shutdown](../guides/hosts.md#graceful-node-shutdown).",
-				example: quoted("on")},
-			{name: "args", kind: args(ownedKubelet),
-				doc:     "Additional flags by name, without leading dashes. If an option is also available in `settings`, set it there instead.",
-				example: `{ v = 2 }`},
-			{name: "settings", kind: settings("KubeletConfiguration", checkKubelet),
-				doc:     "Merged into the generated KubeletConfiguration (kubelet.config.k8s.io/v1beta1). kinstall checks field names and types. Gates in `featureGates` override cluster.feature_gates.",
-				example: `{ maxPods = 200 }`},
+		Attrs: []schema.Attr{
+			{Name: "certificates", ClusterWide: true, Kind: schema.Choice(CertificatesPlanned, CertificatesRotated), Computed: "`rotated`; `planned` if an external signer holds the key of the CA `kubernetes`",
+				Doc:     "How kubelet client certificates are renewed. `rotated`: kubelets renew them automatically through the API. `planned`: kinstall renews them when you run it. See [Node certificates](../concepts/node-certificates.md).",
+				Example: schema.Quoted(CertificatesPlanned)},
+			{Name: "serving_certificates", ClusterWide: true, Kind: schema.Choice(CertificatesPlanned, CertificatesRequested), Fallback: schema.Quoted(CertificatesPlanned),
+				Doc:     "How kubelets get the serving certificates for logs, exec and metrics. `planned`: kinstall issues them when you run it. `requested`: kubelets submit certificate signing requests (CSRs) to the cluster. `apply` and `kinstall approve` approve the CSRs that match the inventory; run `kinstall approve` from a timer. See [Node certificates](../concepts/node-certificates.md).",
+				Example: schema.Quoted(CertificatesRequested)},
+			{Name: "graceful_shutdown", ClusterWide: true, Kind: schema.Choice("on", "off"), Computed: "`on` if the lock file has `graceful_shutdown = true`, as in every new cluster",
+				Doc:     "Whether kubelets stop their pods before the host shuts down. See [Graceful node shutdown](../guides/hosts.md#graceful-node-shutdown).",
+				Example: schema.Quoted("on")},
+			{Name: "args", Kind: upstream.Args(upstream.OwnedKubelet),
+				Doc:     "Additional flags by name, without leading dashes. If an option is also available in `settings`, set it there instead.",
+				Example: `{ v = 2 }`},
+			{Name: "settings", Kind: schema.Settings("KubeletConfiguration", checkKubelet),
+				Doc:     "Merged into the generated KubeletConfiguration (kubelet.config.k8s.io/v1beta1). kinstall checks field names and types. Gates in `featureGates` override cluster.feature_gates.",
+				Example: `{ maxPods = 200 }`},
 		},
 	}
 }
@@ -63,7 +67,7 @@ func kubeletBlock() *block {
 // kinstall renews the certificates instead.
 func (d *decoder) completeKubelet(inv *Inventory) {
 	k := &inv.Kubelet
-	if d.isSet(&k.Certificates) {
+	if d.IsSet(&k.Certificates) {
 		return
 	}
 	k.Certificates = CertificatesRotated
@@ -74,13 +78,13 @@ func (d *decoder) completeKubelet(inv *Inventory) {
 
 // checkKubelet validates settings against KubeletConfiguration (kubelet.config.k8s.io/v1beta1), and
 // rejects the fields that kinstall manages.
-func checkKubelet(m map[string]any) []*problem {
-	var problems []*problem
+func checkKubelet(m map[string]any) []*problem.Problem {
+	var problems []*problem.Problem
 	if driver, ok := m["cgroupDriver"].(string); ok {
-		if f := oneOf(CgroupSystemd, CgroupFS)(driver); f != nil {
-			f.path = []any{"cgroupDriver"}
+		if f := schema.OneOf(CgroupSystemd, CgroupFS)(driver); f != nil {
+			f.Path = []any{"cgroupDriver"}
 			problems = append(problems, f)
 		}
 	}
-	return append(problems, checkSettings(m, reflect.TypeFor[kubeletconfig.KubeletConfiguration](), ownedKubelet())...)
+	return append(problems, upstream.CheckSettings(m, reflect.TypeFor[kubeletconfig.KubeletConfiguration](), upstream.OwnedKubelet())...)
 }

@@ -6,6 +6,9 @@ import (
 
 	"github.com/zclconf/go-cty/cty"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // controlPlane is the default label and taint of control-plane nodes, as in kubeadm.
@@ -25,7 +28,7 @@ func (t Taint) String() string {
 	return t.Key + "=" + t.Value + ":" + t.Effect
 }
 
-// The method labels merges the default label, the pool's labels and the host's own. It returns nil
+// labels merges the default label, the pool's labels and the host's own. It returns nil
 // if there are none.
 func (h *hostDecl) labels() map[string]string {
 	labels := make(map[string]string)
@@ -51,13 +54,13 @@ func (h *hostDecl) labels() map[string]string {
 	return labels
 }
 
-// The method taints returns the host's own taints if they are set. Otherwise it returns the pool's
+// taints returns the host's own taints if they are set. Otherwise it returns the pool's
 // taints or, if those are not set either, the default.
 func (h *hostDecl) taints(d *decoder) []Taint {
 	switch {
-	case d.isSet(&h.Own.Taints):
+	case d.IsSet(&h.Own.Taints):
 		return h.Own.Taints
-	case h.pool != nil && d.isSet(&h.pool.Taints):
+	case h.pool != nil && d.IsSet(&h.pool.Taints):
 		return h.pool.Taints
 	case h.Has(RoleMaster):
 		return []Taint{{Key: controlPlane, Effect: "NoSchedule"}}
@@ -67,51 +70,51 @@ func (h *hostDecl) taints(d *decoder) []Taint {
 
 // labelMap returns the attribute type for node labels. It keeps null values, because null removes a
 // label that the host would inherit.
-func labelMap() kind {
-	return mapOf("map of labels", labelKey, true, func(_ env, s string) (*string, *problem) { return &s, labelValue(s) })
+func labelMap() schema.Kind {
+	return schema.MapOf("map of labels", labelKey, true, func(_ schema.Env, s string) (*string, *problem.Problem) { return &s, labelValue(s) })
 }
 
 // anyLabelKey accepts any valid label key, including those that the kubelet sets.
-func anyLabelKey(s string) *problem {
+func anyLabelKey(s string) *problem.Problem {
 	if problems := validation.IsQualifiedName(s); len(problems) > 0 {
-		return problemf(invalidLabel, "%s is not a label key: expected [PREFIX/]NAME.", quote(s))
+		return problem.InvalidLabel.New("%s is not a label key: expected [PREFIX/]NAME.", problem.Quote(s))
 	}
 	return nil
 }
 
-func labelKey(s string) *problem {
+func labelKey(s string) *problem.Problem {
 	if f := anyLabelKey(s); f != nil {
 		return f
 	}
 	switch s {
 	case "kubernetes.io/hostname", "kubernetes.io/os", "kubernetes.io/arch", "beta.kubernetes.io/os", "beta.kubernetes.io/arch":
-		return problemf(reservedLabel, "The label %s is set by the kubelet.", quote(s))
+		return problem.ReservedLabel.New("The label %s is set by the kubelet.", problem.Quote(s))
 	}
 	return nil
 }
 
-func labelValue(s string) *problem {
+func labelValue(s string) *problem.Problem {
 	if problems := validation.IsValidLabelValue(s); len(problems) > 0 {
-		return problemf(invalidLabel, "%s is not a label value.", quote(s))
+		return problem.InvalidLabel.New("%s is not a label value.", problem.Quote(s))
 	}
 	return nil
 }
 
-func taints() kind {
-	return kind{
-		name: "list of taints",
-		want: cty.List(cty.String),
-		set: func(_ env, v cty.Value, dst any) []*problem {
+func taints() schema.Kind {
+	return schema.Kind{
+		Name: "list of taints",
+		Want: cty.List(cty.String),
+		Set: func(_ schema.Env, v cty.Value, dst any) []*problem.Problem {
 			var texts []string
 			var parsed []Taint
-			problems := setList(v, &texts, false, func(_ int, s string) (string, *problem) {
+			problems := schema.SetList(v, &texts, false, func(_ int, s string) (string, *problem.Problem) {
 				t, f := parseTaint(s)
 				if f != nil {
 					return s, f
 				}
 				for _, other := range parsed {
 					if other.Key == t.Key && other.Effect == t.Effect {
-						return s, problemf(repeatedElement, "%s has the same key and effect as %q. A node can have only one of them.", quote(s), other)
+						return s, problem.RepeatedElement.New("%s has the same key and effect as %q. A node can have only one of them.", problem.Quote(s), other)
 					}
 				}
 				parsed = append(parsed, t)
@@ -123,9 +126,9 @@ func taints() kind {
 	}
 }
 
-func parseTaint(s string) (Taint, *problem) {
-	bad := func(why string) (Taint, *problem) {
-		return Taint{}, problemf(invalidTaint, "%s is not a taint: %s.", quote(s), why)
+func parseTaint(s string) (Taint, *problem.Problem) {
+	bad := func(why string) (Taint, *problem.Problem) {
+		return Taint{}, problem.InvalidTaint.New("%s is not a taint: %s.", problem.Quote(s), why)
 	}
 	head, effect, ok := strings.Cut(s, ":")
 	if !ok {
@@ -142,6 +145,6 @@ func parseTaint(s string) (Taint, *problem) {
 	case "NoSchedule", "PreferNoSchedule", "NoExecute":
 		return Taint{Key: key, Value: value, Effect: effect}, nil
 	}
-	taint, f := bad(fmt.Sprintf("the effect %s is not NoSchedule, PreferNoSchedule or NoExecute", quote(effect)))
-	return taint, f.suggest(effect, []string{"NoSchedule", "PreferNoSchedule", "NoExecute"})
+	taint, f := bad(fmt.Sprintf("the effect %s is not NoSchedule, PreferNoSchedule or NoExecute", problem.Quote(effect)))
+	return taint, f.Suggest(effect, []string{"NoSchedule", "PreferNoSchedule", "NoExecute"})
 }

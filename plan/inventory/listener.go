@@ -2,6 +2,9 @@ package inventory
 
 import (
 	"slices"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // Listener is a `listen "NAME"` block: a user's TCP service that the load balancer forwards.
@@ -24,55 +27,55 @@ func (l *Listener) Takes(h Host) bool {
 	return h.matches(l.Roles, l.Labels)
 }
 
-func listenBlock() *block {
-	return &block{
-		name:   "listen",
-		doc:    "An additional TCP service on the load balancer, such as an ingress controller or a registry. The load balancer forwards a port on its hosts to a port on the target hosts.",
-		many:   true,
-		unique: true,
-		label: &label{name: "NAME", doc: "The listener's name in the load balancer's configuration.",
-			kind: text("name", dnsLabel)},
-		field: "Listeners",
-		example: `listen "ingress" {
+func listenBlock() *schema.Block {
+	return &schema.Block{
+		Name:   "listen",
+		Doc:    "An additional TCP service on the load balancer, such as an ingress controller or a registry. The load balancer forwards a port on its hosts to a port on the target hosts.",
+		Many:   true,
+		Unique: true,
+		Label: &schema.Label{Name: "NAME", Doc: "The listener's name in the load balancer's configuration.",
+			Kind: schema.Text("name", schema.DNSLabel)},
+		Field: "Listeners",
+		Example: `listen "ingress" {
   port        = 443
   target_port = 30443
   labels      = { ingress = "public" }
 }`,
-		attrs: []attr{
-			{name: "port", kind: port(), required: true,
-				doc:     "The port on all load balancer hosts.",
-				example: `443`},
-			{name: "target_port", kind: port(), computed: "port",
-				doc:     "The port on the target hosts, such as a NodePort.",
-				example: `30443`},
-			{name: "roles", kind: roleList(), computed: "any",
-				doc:     "A target host must have at least one of these roles.",
-				example: `["worker"]`},
-			{name: "labels", kind: textMap("map of labels", labelKey, labelValue), computed: "any",
-				doc:     "A target host must have all of these labels in the inventory. Without roles and labels, every node is a target.",
-				example: `{ ingress = "public" }`},
+		Attrs: []schema.Attr{
+			{Name: "port", Kind: schema.Port(), Required: true,
+				Doc:     "The port on all load balancer hosts.",
+				Example: `443`},
+			{Name: "target_port", Kind: schema.Port(), Computed: "port",
+				Doc:     "The port on the target hosts, such as a NodePort.",
+				Example: `30443`},
+			{Name: "roles", Kind: roleList(), Computed: "any",
+				Doc:     "A target host must have at least one of these roles.",
+				Example: `["worker"]`},
+			{Name: "labels", Kind: schema.TextMap("map of labels", labelKey, labelValue), Computed: "any",
+				Doc:     "A target host must have all of these labels in the inventory. Without roles and labels, every node is a target.",
+				Example: `{ ingress = "public" }`},
 		},
 	}
 }
 
-// The method listeners validates the listen blocks. Each listener's port must be free on the load
+// listeners validates the listen blocks. Each listener's port must be free on the load
 // balancer's hosts, and each listener must have a target host.
 func (r *rules) listeners() {
 	lb := r.inv.LoadBalancer
-	if lb == nil || !r.good(&lb.Kind) {
+	if lb == nil || !r.Good(&lb.Kind) {
 		return
 	}
 	ports := map[int]*Listener{}
 	for _, l := range lb.Listeners {
 		switch lb.Kind {
 		case BalancerExternal:
-			r.report(foreignAttribute.at(r.subject(l, l), "kinstall does not configure an external load balancer.").advise("Remove the listen block."))
+			r.Report(problem.ForeignAttribute.At(r.Subject(l, l), "kinstall does not configure an external load balancer.").Advise("Remove the listen block."))
 			continue
 		case BalancerLocal:
-			r.report(foreignAttribute.at(r.subject(l, l), "A local load balancer accepts connections only from its own node.").advise("Remove the listen block, or use the kind haproxy or nginx with a list of hosts."))
+			r.Report(problem.ForeignAttribute.At(r.Subject(l, l), "A local load balancer accepts connections only from its own node.").Advise("Remove the listen block, or use the kind haproxy or nginx with a list of hosts."))
 			continue
 		}
-		if r.good(&l.Port) {
+		if r.Good(&l.Port) {
 			r.listenerPort(l, ports)
 		}
 		r.listenerTargets(l)
@@ -86,28 +89,28 @@ const debianSite = 80
 // listenerPort reports an error if a listener's port is already in use. The map holds the ports of
 // the listeners that were checked before, and the function adds this listener to it.
 func (r *rules) listenerPort(l *Listener, ports map[int]*Listener) {
-	lb, at := r.inv.LoadBalancer, r.subject(&l.Port, l)
+	lb, at := r.inv.LoadBalancer, r.Subject(&l.Port, l)
 	if other := ports[l.Port]; other != nil {
-		r.report(portConflict.at(at, "Port %d is already used by the listener %q (%s).", l.Port, other.Name, r.place(&other.Port)))
+		r.Report(problem.PortConflict.At(at, "Port %d is already used by the listener %q (%s).", l.Port, other.Name, r.Place(&other.Port)))
 		return
 	}
 	ports[l.Port] = l
-	if r.good(&lb.Port) && l.Port == lb.Port {
-		r.report(portConflict.at(at, "Port %d is already the load balancer's port for the API%s.", l.Port, r.elsewhere(&lb.Port)))
+	if r.Good(&lb.Port) && l.Port == lb.Port {
+		r.Report(problem.PortConflict.At(at, "Port %d is already the load balancer's port for the API%s.", l.Port, r.Elsewhere(&lb.Port)))
 		return
 	}
 	if lb.Kind == BalancerNginx && l.Port == debianSite {
-		r.report(portConflict.at(at, "Port %d is used by the default site of Debian's nginx package. nginx could not listen there, and would keep its previous configuration.", l.Port).
-			advise("Choose another port, or the kind haproxy."))
+		r.Report(problem.PortConflict.At(at, "Port %d is used by the default site of Debian's nginx package. nginx could not listen there, and would keep its previous configuration.", l.Port).
+			Advise("Choose another port, or the kind haproxy."))
 		return
 	}
 	for _, name := range lb.Hosts {
 		h := r.named(name)
-		if h == nil || !r.good(&h.Roles, &h.SSH.Port) {
+		if h == nil || !r.Good(&h.Roles, &h.SSH.Port) {
 			continue
 		}
 		if by := takenPorts(h)[l.Port]; by != "" {
-			r.report(portConflict.at(at, "Port %d of %s is used by %s.", l.Port, h.called(), by))
+			r.Report(problem.PortConflict.At(at, "Port %d of %s is used by %s.", l.Port, h.called(), by))
 			return
 		}
 	}
@@ -115,12 +118,12 @@ func (r *rules) listenerPort(l *Listener, ports map[int]*Listener) {
 
 // listenerTargets checks that a listener has targets, and that it does not forward to itself.
 func (r *rules) listenerTargets(l *Listener) {
-	if !r.good(&l.Roles, &l.Labels, &l.Port, &l.TargetPort) || !r.rolesKnown() {
+	if !r.Good(&l.Roles, &l.Labels, &l.Port, &l.TargetPort) || !r.rolesKnown() {
 		return
 	}
 	found := false
 	for _, h := range r.hosts {
-		if !r.good(&h.Own.Labels, &h.Name) {
+		if !r.Good(&h.Own.Labels, &h.Name) {
 			return
 		}
 		if !l.Takes(Host{Roles: h.Roles, Labels: h.labels()}) {
@@ -128,12 +131,12 @@ func (r *rules) listenerTargets(l *Listener) {
 		}
 		found = true
 		if l.Port == l.TargetPort && slices.Contains(r.inv.LoadBalancer.Hosts, h.Name) {
-			r.report(invalidListener.at(r.subject(&l.Port, l), "%s is both a target of %q and a load balancer host, so both would listen on port %d.", h.called(), l.Name, l.Port).
-				advise("Set another target_port, or exclude that host with roles or labels."))
+			r.Report(problem.InvalidListener.At(r.Subject(&l.Port, l), "%s is both a target of %q and a load balancer host, so both would listen on port %d.", h.called(), l.Name, l.Port).
+				Advise("Set another target_port, or exclude that host with roles or labels."))
 			return
 		}
 	}
 	if !found {
-		r.report(invalidListener.at(r.subject(l, l), "No host matches the roles and labels of the listener %q.", l.Name).advise("Give hosts these roles and labels, or correct them here."))
+		r.Report(problem.InvalidListener.At(r.Subject(l, l), "No host matches the roles and labels of the listener %q.", l.Name).Advise("Give hosts these roles and labels, or correct them here."))
 	}
 }

@@ -8,6 +8,11 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/access"
+	"github.com/kinstall/kinstall/plan/inventory/internal/lock"
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // Options are the optional inputs of Load.
@@ -35,61 +40,67 @@ type Options struct {
 	Now time.Time
 }
 
+// decoder holds the state of one Load.
+type decoder struct {
+	*schema.Decoder
+	now time.Time // see Options.Now
+	// locked holds the content of the lock file, or nil if that file is unreadable. Some default
+	// versions depend on the lock file.
+	locked *Lock
+	// hostsUnknown is true if a host block could not be expanded into its hosts, so that the list
+	// of hosts is incomplete. Checks that count or look up hosts are then skipped, because they
+	// would report false errors.
+	hostsUnknown bool
+}
+
 // Load reads, decodes, completes and validates an inventory and the lock file beside it. It is the
 // only entry point that reads an inventory's files.
 //
 // If the diagnostics have errors, the Inventory and the Lock are nil. Otherwise neither is nil, and
 // a missing lock file yields an empty Lock. Diagnostics are sorted by source position.
 func Load(path string, opts Options) (*Inventory, *Lock, hcl.Diagnostics) {
-	d := &decoder{
-		read:    opts.ReadFile,
-		files:   opts.Files,
-		now:     opts.Now,
-		src:     make(map[any]origin),
-		bad:     make(map[any]bool),
-		headers: make(map[any]hcl.Range),
+	if opts.ReadFile == nil {
+		opts.ReadFile = ReadFile
 	}
-	if d.read == nil {
-		d.read = ReadFile
-	}
-	if d.files == nil {
-		d.files = make(map[string]*hcl.File)
+	if opts.Files == nil {
+		opts.Files = make(map[string]*hcl.File)
 	}
 	absolute, err := filepath.Abs(path)
 	if err != nil {
-		return nil, nil, hcl.Diagnostics{&fileUnreadable.at(nil, "The directory of %s is not known: %s.", path, err).Diagnostic}
+		return nil, nil, hcl.Diagnostics{&problem.FileUnreadable.At(nil, "The directory of %s is not known: %s.", path, err).Diagnostic}
 	}
-	d.env = env{dir: filepath.Dir(absolute), home: opts.HomeDir}
-	if d.env.home == "" {
+	e := schema.Env{Dir: filepath.Dir(absolute), Home: opts.HomeDir}
+	if e.Home == "" {
 		// If the home directory is unknown, each path that uses "~" reports an error.
 		if home, err := os.UserHomeDir(); err == nil {
-			d.env.home = home
+			e.Home = home
 		}
 	}
 
-	body := d.parse(path)
-	d.locked = d.lock(LockPath(path))
+	d := &decoder{Decoder: schema.NewDecoder(topLevel(), e, opts.ReadFile, opts.Files), now: opts.Now}
+	body := d.Parse(path)
+	d.locked = lock.Read(d.Decoder, LockPath(path))
 	var inv *Inventory
 	if body != nil {
 		inv = d.inventory(path, body, opts)
 	}
-	d.finish(path)
-	if d.diags.HasErrors() {
-		return nil, nil, d.diags
+	d.Diags = problem.Sorted(d.Diags, path)
+	if d.Diags.HasErrors() {
+		return nil, nil, d.Diags
 	}
-	return inv, d.locked, d.diags
+	return inv, d.locked, d.Diags
 }
 
-// The method inventory decodes, completes and validates the file. The result is usable only if no
+// inventory decodes, completes and validates the file. The result is usable only if no
 // error was reported.
 func (d *decoder) inventory(path string, body *hclsyntax.Body, opts Options) *Inventory {
-	inv := &Inventory{Path: path, Dir: d.env.dir}
-	root := schema()
-	sc := d.scopeOf(body, opts)
-	for _, name := range sourceOrder(body.Attributes) {
-		d.report(unknownAttributeIn(root, body.Attributes[name]))
+	inv := &Inventory{Path: path, Dir: d.Env.Dir}
+	root := d.Root
+	sc := d.ScopeOf(body, schema.Inputs{Vars: opts.Vars, VarFiles: opts.VarFiles, Env: opts.Env})
+	for _, name := range schema.SourceOrder(body.Attributes) {
+		d.Report(d.UnknownAttributeIn(root, body.Attributes[name]))
 	}
-	d.nestedBlocks(root, body, inv, sc)
+	d.NestedBlocks(root, body, inv, sc)
 	pools := d.pools(body, sc)
 	hosts := d.hosts(body, sc)
 	d.join(hosts, pools)
@@ -100,29 +111,29 @@ func (d *decoder) inventory(path string, body *hclsyntax.Body, opts Options) *In
 		inv.Hosts = append(inv.Hosts, h.resolve(d))
 	}
 	inv.Places = places(root, body, hosts)
-	if opts.Availability && !d.diags.HasErrors() {
+	if opts.Availability && !d.Diags.HasErrors() {
 		(&rules{decoder: d, inv: inv, hosts: hosts}).singlePointsOfFailure()
 	}
 	return inv
 }
 
-// The method complete fills in all defaults except cluster.endpoint. That default depends on valid
+// complete fills in all defaults except cluster.endpoint. That default depends on valid
 // hosts, so rules.endpoint sets it during validation.
-func (d *decoder) complete(root *block, inv *Inventory, hosts []*hostDecl) {
+func (d *decoder) complete(root *schema.Block, inv *Inventory, hosts []*hostDecl) {
 	// Choose the runtime and the network first, because other defaults depend on them.
-	if d.good(&inv.Runtime.Kind) {
+	if d.Good(&inv.Runtime.Kind) {
 		inv.Runtime.Kind = cmp.Or(inv.Runtime.Kind, RuntimeContainerd)
 	}
-	if d.good(&inv.Network.Kind) {
+	if d.Good(&inv.Network.Kind) {
 		inv.Network.Kind = cmp.Or(inv.Network.Kind, NetworkRoutes)
 	}
 	d.completeBalancer(inv, hosts)
-	for _, b := range root.blocks {
-		if b.apart || b.name == "ssh" {
+	for _, b := range root.Blocks {
+		if b.Apart || b.Name == "ssh" {
 			continue
 		}
-		for _, target := range b.written(inv) {
-			d.defaults(b, target)
+		for _, target := range b.Written(inv) {
+			d.Defaults(b, target)
 		}
 	}
 	d.completeSSH(&inv.SSH, hosts)
@@ -133,13 +144,13 @@ func (d *decoder) complete(root *block, inv *Inventory, hosts []*hostDecl) {
 	d.completePKI(&inv.PKI)
 	d.completeKubelet(inv)
 	d.completeAudit(inv, hosts)
-	d.completeAuthentication(inv.Authentication)
-	d.completeAuthorization(inv.Authorization)
-	d.completeAtRest(inv.AtRest)
+	access.CompleteAuthentication(d.Decoder, inv.Authentication)
+	access.CompleteAuthorization(d.Decoder, inv.Authorization)
+	access.CompleteAtRest(d.Decoder, inv.AtRest)
 	for _, a := range inv.Addons {
-		a.Block = d.headers[a]
+		a.Block = d.Headers[a]
 	}
 	for _, s := range inv.Steps {
-		s.Place = place(d.headers[s])
+		s.Place = schema.Place(d.Headers[s])
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // Oversized values are rejected before they exhaust memory.
@@ -76,7 +78,7 @@ host "w" {
 // ReadFile can read a pipe, like the one that a shell creates for <(command). When it reads an
 // endless device, it stops at the size limit.
 func TestReadFile(t *testing.T) {
-	if content, err := ReadFile("/dev/zero"); err != nil || len(content) != maxSource+1 {
+	if content, err := ReadFile("/dev/zero"); err != nil || len(content) != schema.MaxSource+1 {
 		t.Errorf("of a device %d bytes were read (%v)", len(content), err)
 	}
 	if _, _, diags := Load(t.TempDir(), Options{HomeDir: "/home/operator"}); !strings.Contains(render(t, nil, diags), "is a directory") {

@@ -1,12 +1,17 @@
 package inventory
 
 import (
+	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/zclconf/go-cty/cty"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // The kinds of load balancers.
@@ -66,38 +71,38 @@ func (inv *Inventory) VirtualAddress() netip.Addr {
 	return inv.LoadBalancer.VirtualAddress
 }
 
-func loadBalancerBlock() *block {
-	return &block{
-		name: "load_balancer",
-		doc:  "A layer-4 load balancer in front of the API servers, for users and for components on workers. Components on a control-plane node use the API server on their own host. Without this block, a cluster with three or more control-plane nodes uses the kind `local`. A smaller cluster gets no load balancer, and clients connect to cluster.endpoint. That is either the only control-plane node, or your own load balancer, which kinstall does not check. To choose a kind, see [High availability](../guides/high-availability.md).",
-		label: &label{name: "KIND", doc: "`nginx`: nginx with its stream module, on the listed hosts. `haproxy`: HAProxy on the listed hosts, with a readiness check of each API server. `local`: HAProxy on every node, for that node only, so no node depends on another host's load balancer; users connect to cluster.endpoint. `external`: your own load balancer at cluster.endpoint; kinstall checks that each API server is reachable through it.",
-			kind: choice(BalancerKinds()...)},
-		example: `load_balancer "nginx" {
+func loadBalancerBlock() *schema.Block {
+	return &schema.Block{
+		Name: "load_balancer",
+		Doc:  "A layer-4 load balancer in front of the API servers, for users and for components on workers. Components on a control-plane node use the API server on their own host. Without this block, a cluster with three or more control-plane nodes uses the kind `local`. A smaller cluster gets no load balancer, and clients connect to cluster.endpoint. That is either the only control-plane node, or your own load balancer, which kinstall does not check. To choose a kind, see [High availability](../guides/high-availability.md).",
+		Label: &schema.Label{Name: "KIND", Doc: "`nginx`: nginx with its stream module, on the listed hosts. `haproxy`: HAProxy on the listed hosts, with a readiness check of each API server. `local`: HAProxy on every node, for that node only, so no node depends on another host's load balancer; users connect to cluster.endpoint. `external`: your own load balancer at cluster.endpoint; kinstall checks that each API server is reachable through it.",
+			Kind: schema.Choice(BalancerKinds()...)},
+		Example: `load_balancer "nginx" {
   hosts = ["emei"]
   port  = 8443
 }`,
-		attrs: []attr{
-			{name: "hosts", kind: list("host names", hostName, false), required: true, labels: sharedBalancers(),
-				doc:     "Hosts that run the load balancer. Unless you set cluster.endpoint, clients connect to vip, or to the first host if there is no vip. The first host has the highest priority for the vip.",
-				example: `["emei"]`},
-			{name: "port", kind: port(), fallback: `8443`, labels: sharedBalancers(),
-				doc: "The port for the API. On a control-plane node it can't be 6443, which the API server uses."},
-			{name: "port", kind: port(), fallback: `7443`, labels: []string{BalancerLocal},
-				doc: "The port for the API, on 127.0.0.1 of each node."},
-			{name: "weights", kind: weights(), labels: installedBalancers(),
-				doc:     "Relative weights of the API servers, by host name. A host that is not listed has the weight 1.",
-				example: `{ emei = 2 }`},
-			{name: "timeout", kind: silence(), fallback: `"1h"`, labels: installedBalancers(),
-				doc: "Idle timeout: a connection is closed after this time without traffic in either direction. Kubernetes clients send a keepalive every 30 s."},
-			{name: "vip", kind: address(), labels: sharedBalancers(),
-				field:   "VirtualAddress",
-				doc:     "A virtual IP (VIP). keepalived moves it to another load balancer host when its current host fails. It must be an unused address in the hosts' network. Clients connect to it unless you set cluster.endpoint. See [High availability](../guides/high-availability.md#a-virtual-address).",
-				example: `"10.27.53.40"`},
-			{name: "router_id", kind: number(1, 255), labels: sharedBalancers(), computed: "the last byte of vip",
-				doc:     "VRRP's virtual router ID. Each VIP on the same link needs a different ID.",
-				example: `40`},
+		Attrs: []schema.Attr{
+			{Name: "hosts", Kind: schema.List("host names", schema.HostName, false), Required: true, Labels: sharedBalancers(),
+				Doc:     "Hosts that run the load balancer. Unless you set cluster.endpoint, clients connect to vip, or to the first host if there is no vip. The first host has the highest priority for the vip.",
+				Example: `["emei"]`},
+			{Name: "port", Kind: schema.Port(), Fallback: `8443`, Labels: sharedBalancers(),
+				Doc: "The port for the API. On a control-plane node it can't be 6443, which the API server uses."},
+			{Name: "port", Kind: schema.Port(), Fallback: `7443`, Labels: []string{BalancerLocal},
+				Doc: "The port for the API, on 127.0.0.1 of each node."},
+			{Name: "weights", Kind: weights(), Labels: installedBalancers(),
+				Doc:     "Relative weights of the API servers, by host name. A host that is not listed has the weight 1.",
+				Example: `{ emei = 2 }`},
+			{Name: "timeout", Kind: silence(), Fallback: `"1h"`, Labels: installedBalancers(),
+				Doc: "Idle timeout: a connection is closed after this time without traffic in either direction. Kubernetes clients send a keepalive every 30 s."},
+			{Name: "vip", Kind: schema.Address(), Labels: sharedBalancers(),
+				Field:   "VirtualAddress",
+				Doc:     "A virtual IP (VIP). keepalived moves it to another load balancer host when its current host fails. It must be an unused address in the hosts' network. Clients connect to it unless you set cluster.endpoint. See [High availability](../guides/high-availability.md#a-virtual-address).",
+				Example: `"10.27.53.40"`},
+			{Name: "router_id", Kind: schema.Number(1, 255), Labels: sharedBalancers(), Computed: "the last byte of vip",
+				Doc:     "VRRP's virtual router ID. Each VIP on the same link needs a different ID.",
+				Example: `40`},
 		},
-		blocks: []*block{listenBlock()},
+		Blocks: []*schema.Block{listenBlock()},
 	}
 }
 
@@ -122,13 +127,13 @@ func (d *decoder) completeBalancer(inv *Inventory, hosts []*hostDecl) {
 		}
 		return
 	}
-	if !d.isSet(&lb.RouterID) && lb.VirtualAddress.IsValid() {
+	if !d.IsSet(&lb.RouterID) && lb.VirtualAddress.IsValid() {
 		bytes := lb.VirtualAddress.AsSlice()
 		lb.RouterID = max(int(bytes[len(bytes)-1]), 1)
 	}
 	for _, l := range lb.Listeners {
-		if !d.isSet(&l.TargetPort) {
-			l.TargetPort, d.bad[&l.TargetPort] = l.Port, d.bad[&l.Port]
+		if !d.IsSet(&l.TargetPort) {
+			l.TargetPort, d.Bad[&l.TargetPort] = l.Port, d.Bad[&l.Port]
 		}
 	}
 }
@@ -138,25 +143,25 @@ func (r *rules) loadBalancer() {
 	if lb == nil {
 		return
 	}
-	if r.isSet(&lb.Hosts) && r.good(&lb.Hosts) && len(lb.Hosts) == 0 {
-		r.bad[&lb.Hosts] = true
-		r.report(unknownHost.at(r.subject(&lb.Hosts, lb), "The list of the load balancer's hosts is empty.").advise("List at least one host, or remove the block."))
+	if r.IsSet(&lb.Hosts) && r.Good(&lb.Hosts) && len(lb.Hosts) == 0 {
+		r.Bad[&lb.Hosts] = true
+		r.Report(problem.UnknownHost.At(r.Subject(&lb.Hosts, lb), "The list of the load balancer's hosts is empty.").Advise("List at least one host, or remove the block."))
 	}
 	for i, name := range lb.Hosts {
 		if h := r.lookUp(name, &lb.Hosts, lb, i); h != nil {
 			r.balancerPort(h)
 		}
 	}
-	if r.good(&lb.Kind) && lb.Kind == BalancerLocal {
+	if r.Good(&lb.Kind) && lb.Kind == BalancerLocal {
 		for _, h := range r.hosts {
-			if r.good(&h.Roles) && h.IsNode() && !r.balancerPort(h) {
+			if r.Good(&h.Roles) && h.IsNode() && !r.balancerPort(h) {
 				break // one diagnostic is enough for all nodes
 			}
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(lb.Weights)) {
-		if h := r.lookUp(name, &lb.Weights, lb, name); h != nil && r.good(&h.Roles) && !h.Has(RoleMaster) {
-			r.report(unknownHost.at(r.subject(&lb.Weights, lb, name), "%s is not a control-plane node, so it can't have a weight.", h.called()))
+		if h := r.lookUp(name, &lb.Weights, lb, name); h != nil && r.Good(&h.Roles) && !h.Has(RoleMaster) {
+			r.Report(problem.UnknownHost.At(r.Subject(&lb.Weights, lb, name), "%s is not a control-plane node, so it can't have a weight.", h.called()))
 		}
 	}
 }
@@ -166,16 +171,16 @@ func (r *rules) loadBalancer() {
 // rules.subject.
 func (r *rules) lookUp(name string, ptr, target, element any) *hostDecl {
 	h := r.named(name)
-	if h != nil || r.hostsUnknown || slices.ContainsFunc(r.hosts, func(h *hostDecl) bool { return !r.good(&h.Name) }) {
+	if h != nil || r.hostsUnknown || slices.ContainsFunc(r.hosts, func(h *hostDecl) bool { return !r.Good(&h.Name) }) {
 		return h
 	}
 	names := make([]string, 0, len(r.hosts))
 	for _, h := range r.hosts {
 		names = append(names, h.Name)
 	}
-	diag := unknownHost.at(r.subject(ptr, target, element), "There is no host %q.", name)
-	r.report(diag.suggest(name, names))
-	r.bad[ptr] = true
+	diag := problem.UnknownHost.At(r.Subject(ptr, target, element), "There is no host %q.", name)
+	r.Report(diag.Suggest(name, names))
+	r.Bad[ptr] = true
 	return nil
 }
 
@@ -183,11 +188,11 @@ func (r *rules) lookUp(name string, ptr, target, element any) *hostDecl {
 // the conflict and returns false.
 func (r *rules) balancerPort(h *hostDecl) bool {
 	lb := r.inv.LoadBalancer
-	if !r.good(&lb.Port, &h.Roles, &h.SSH.Port) {
+	if !r.Good(&lb.Port, &h.Roles, &h.SSH.Port) {
 		return true
 	}
 	if by := takenPorts(h)[lb.Port]; by != "" {
-		r.report(portConflict.at(r.subject(&lb.Port, lb), "Port %d of %s is used by %s.", lb.Port, h.called(), by))
+		r.Report(problem.PortConflict.At(r.Subject(&lb.Port, lb), "Port %d of %s is used by %s.", lb.Port, h.called(), by))
 		return false
 	}
 	return true
@@ -197,15 +202,15 @@ func (r *rules) balancerPort(h *hostDecl) bool {
 // to determine them.
 func (r *rules) balancers() (hosts []*hostDecl, ok bool) {
 	lb := r.inv.LoadBalancer
-	if lb == nil || r.good(&lb.Kind) && (lb.Kind == BalancerLocal || lb.Kind == BalancerExternal) {
+	if lb == nil || r.Good(&lb.Kind) && (lb.Kind == BalancerLocal || lb.Kind == BalancerExternal) {
 		return nil, true
 	}
-	if !r.good(&lb.Kind, &lb.Hosts, &lb.Port, &lb.VirtualAddress) || len(lb.Hosts) == 0 {
+	if !r.Good(&lb.Kind, &lb.Hosts, &lb.Port, &lb.VirtualAddress) || len(lb.Hosts) == 0 {
 		return nil, false
 	}
 	for _, name := range lb.Hosts {
 		h := r.named(name)
-		if h == nil || !r.good(&h.Address) {
+		if h == nil || !r.Good(&h.Address) {
 			return nil, false
 		}
 		hosts = append(hosts, h)
@@ -225,22 +230,86 @@ func (r *rules) balancerAddress(balancers []*hostDecl) netip.Addr {
 // error makes it impossible to tell.
 func (r *rules) carriesBalancer(h *hostDecl) bool {
 	lb := r.inv.LoadBalancer
-	return lb != nil && (!r.good(&lb.Kind, &lb.Hosts, &h.Name) || slices.Contains(lb.Hosts, h.Name))
+	return lb != nil && (!r.Good(&lb.Kind, &lb.Hosts, &h.Name) || slices.Contains(lb.Hosts, h.Name))
 }
 
-// The function silence returns the attribute type for the load balancer's idle timeout. The maximum
+// silence returns the attribute type for the load balancer's idle timeout. The maximum
 // is 24 days, because HAProxy stores the timeout as a 31-bit number of milliseconds.
-func silence() kind { return durationWithin(time.Minute, 24*24*time.Hour) }
+func silence() schema.Kind { return schema.DurationWithin(time.Minute, 24*24*time.Hour) }
 
 // weights returns the attribute type for a map from host names to load balancer weights.
-func weights() kind {
+func weights() schema.Kind {
 	const most = 256 // HAProxy's maximum
-	return mapOf("map of host names to numbers", hostName, false, func(_ env, s string) (int, *problem) {
+	return schema.MapOf("map of host names to numbers", schema.HostName, false, func(_ schema.Env, s string) (int, *problem.Problem) {
 		v, err := cty.ParseNumberVal(s)
 		if err != nil {
-			return 0, problemf(outOfRange, "%s is not a number.", quote(s))
+			return 0, problem.OutOfRange.New("%s is not a number.", problem.Quote(s))
 		}
-		n, f := wholeNumber(v, 1, most)
+		n, f := schema.WholeNumber(v, 1, most)
 		return int(n), f
 	})
+}
+
+// maxBalancers is the maximum number of hosts that share a VIP. Each host needs its own VRRP
+// priority. The priorities must be far enough apart, and VRRP allows at most 255.
+const maxBalancers = 16
+
+// virtualAddress validates the VIP against the inventory. A preflight check later verifies that it
+// is in the hosts' network.
+func (r *rules) virtualAddress() {
+	lb := r.inv.LoadBalancer
+	if lb == nil || !r.Good(&lb.VirtualAddress, &lb.Hosts, &lb.RouterID) {
+		return
+	}
+	vip, at := lb.VirtualAddress, r.Subject(&lb.VirtualAddress, lb)
+	if !vip.IsValid() {
+		if r.IsSet(&lb.RouterID) {
+			r.Report(problem.InvalidVirtualAddress.At(r.Subject(&lb.RouterID, lb), "router_id is set, but vip is not.").Advise("Add a vip, or remove router_id."))
+		}
+		return
+	}
+	refuse := func(hint, format string, args ...any) {
+		r.Bad[&lb.VirtualAddress] = true
+		r.Report(problem.InvalidVirtualAddress.At(at, format, args...).Advise("%s", hint))
+	}
+	switch {
+	case len(lb.Hosts) < 2:
+		refuse("List at least two hosts in load_balancer.hosts, or remove vip.", "The virtual IP %s can't fail over, because only %s runs the load balancer.", vip, strings.Join(lb.Hosts, ""))
+		return
+	case len(lb.Hosts) > maxBalancers:
+		refuse(fmt.Sprintf("List at most %d hosts.", maxBalancers), "%d hosts would share the virtual IP %s.", len(lb.Hosts), vip)
+		return
+	}
+	for _, h := range r.hosts {
+		if !r.Good(&h.Name, &h.Address, &h.AddressV6) {
+			continue
+		}
+		if vip == h.Address || vip == h.AddressV6 {
+			refuse("Choose an address that no machine has.", "%s is the address of %s (%s).", vip, h.called(), r.Place(holding(h, vip)))
+			return
+		}
+		if slices.Contains(lb.Hosts, h.Name) && h.Address.IsValid() && h.Address.Is4() != vip.Is4() {
+			refuse(fmt.Sprintf("Choose an %s address of the hosts' network.", family(h.Address)), "The virtual IP %s is %s, but the load balancer %s has the %s address %s.", vip, family(vip), h.called(), family(h.Address), h.Address)
+			return
+		}
+	}
+	for _, s := range r.stacks() {
+		if r.hasPods(s) && s.pods.Contains(vip) {
+			refuse("Choose a free address of the hosts' network.", "%s is inside %s %s%s.", vip, s.podCIDR, s.pods, r.Elsewhere(s.pods))
+			return
+		}
+		if r.hasServices(s) && s.services.Contains(vip) {
+			refuse("Choose a free address of the hosts' network.", "%s is inside %s %s%s.", vip, s.serviceCIDR, s.services, r.Elsewhere(s.services))
+			return
+		}
+	}
+}
+
+// holding returns a pointer to h.Address if that equals the given address, and
+// otherwise a pointer to h.AddressV6.
+func holding(h *hostDecl, address netip.Addr) *netip.Addr {
+	if h.Address == address {
+		return &h.Address
+	}
+	return &h.AddressV6
 }

@@ -60,7 +60,7 @@ func ChangeRuleOf(setting string) ChangeRule {
 // blocks of pools and hosts, and a host's ssh block, use the rules of the top-level block. A key in
 // args or settings without its own rule uses the rule of that map.
 //
-// Package plan enforces the rules (settings.go).
+// Package settings enforces the rules.
 func ChangeRules() []ChangeRule {
 	return slices.Concat(immutableSettings(), disruptiveSettings(), mutableSettings())
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // settingOf returns the ChangeRule.Setting for an attribute or label. The first argument lists the
@@ -15,18 +17,18 @@ func settingOf(path []string, name string) string {
 }
 
 // schemaSettings lists every attribute and label of the blocks inside b.
-func schemaSettings(outer []string, b *block) []string {
+func schemaSettings(outer []string, b *schema.Block) []string {
 	var settings []string
-	for _, nested := range b.blocks {
-		if nested.overrides != nil {
+	for _, nested := range b.Blocks {
+		if nested.Overrides != nil {
 			continue
 		}
-		path := append(slices.Clone(outer), nested.name)
-		if nested.label != nil {
-			settings = append(settings, settingOf(path, nested.label.name))
+		path := append(slices.Clone(outer), nested.Name)
+		if nested.Label != nil {
+			settings = append(settings, settingOf(path, nested.Label.Name))
 		}
-		for _, a := range nested.attrs {
-			settings = append(settings, settingOf(path, a.name))
+		for _, a := range nested.Attrs {
+			settings = append(settings, settingOf(path, a.Name))
 		}
 		settings = append(settings, schemaSettings(path, nested)...)
 	}
@@ -34,7 +36,7 @@ func schemaSettings(outer []string, b *block) []string {
 }
 
 func TestEverySettingHasAChangeRule(t *testing.T) {
-	settings := schemaSettings(nil, schema())
+	settings := schemaSettings(nil, topLevel())
 	rules := map[string]int{}
 	for _, r := range ChangeRules() {
 		rules[r.Setting]++

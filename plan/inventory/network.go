@@ -2,6 +2,12 @@ package inventory
 
 import (
 	"cmp"
+	"net/netip"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
+	"github.com/kinstall/kinstall/plan/inventory/internal/upstream"
 )
 
 // The kinds of networks.
@@ -100,102 +106,197 @@ func (inv *Inventory) Overhead() int {
 	return 0
 }
 
-func networkBlock() *block {
-	return &block{
-		name: "network",
-		doc:  "The pod network (CNI), which connects pods on different hosts. The default is `routes`.",
-		label: &label{name: "KIND", doc: "`routes`: a bridge on every node, with static routes between the nodes. `flannel`: flannel connects the nodes' bridges. `bird`: nodes exchange routes with OSPF or BGP. `openvswitch`: Open vSwitch tunnels. `external`: kinstall installs no network, and you install one with your own manifests. To choose a kind, see [Networks](../guides/networks.md).",
-			kind: choice(NetworkKinds()...)},
-		example: `network "flannel" {
+func networkBlock() *schema.Block {
+	return &schema.Block{
+		Name: "network",
+		Doc:  "The pod network (CNI), which connects pods on different hosts. The default is `routes`.",
+		Label: &schema.Label{Name: "KIND", Doc: "`routes`: a bridge on every node, with static routes between the nodes. `flannel`: flannel connects the nodes' bridges. `bird`: nodes exchange routes with OSPF or BGP. `openvswitch`: Open vSwitch tunnels. `external`: kinstall installs no network, and you install one with your own manifests. To choose a kind, see [Networks](../guides/networks.md).",
+			Kind: schema.Choice(NetworkKinds()...)},
+		Example: `network "flannel" {
   backend = "vxlan"
   store   = "kubernetes"
 }`,
-		attrs: []attr{
-			{name: "mtu", kind: number(576, 65535), labels: bridgedNetworks(),
-				computed: "1450 with VXLAN (1430 with dual-stack), 1462 with GRE, otherwise 1500",
-				doc:      "MTU of pod interfaces. A preflight check fails if the MTU of a host's interface is too small for this value.",
-				example:  `1450`},
-			{name: "backend", kind: choice(FlannelVXLAN, FlannelHostGW), labels: []string{NetworkFlannel}, fallback: quoted(FlannelVXLAN),
-				doc:     "`vxlan`: encapsulation on UDP port 8472, which works across routers. `host-gw`: direct routes, which require all hosts to be on one link.",
-				example: quoted(FlannelHostGW)},
-			{name: "store", kind: choice(StoreKubernetes, StoreEtcd), labels: []string{NetworkFlannel}, fallback: quoted(StoreKubernetes),
-				doc:     "Where flannel stores the subnet of each host. `kubernetes`: in the Node objects; flannel runs as a DaemonSet. `etcd`: in the cluster's etcd; flannel runs as a systemd service and starts before any container. Every node then has an etcd client certificate, which is limited to flannel's data (see `etcd.access`).",
-				example: quoted(StoreEtcd)},
-			{name: "version", kind: text("version", atLeast("flannel", "0.20.0", "")), labels: []string{NetworkFlannel}, fallback: quoted(defaultFlannel),
-				doc: "flannel's version, without a leading v."},
-			{name: "mode", kind: choice(BirdOSPF, BirdBGP), labels: []string{NetworkBird}, fallback: quoted(BirdOSPF),
-				doc:     "`ospf`: nodes discover each other, so adding a node changes no other node. `bgp`: a full iBGP mesh, for links without multicast.",
-				example: quoted(BirdBGP)},
-			{name: "asn", kind: number(1, 4294967294), labels: []string{NetworkBird}, fallback: "64512",
-				doc: "The autonomous system number. It applies only with mode = \"bgp\"."},
-			{name: "tunnel", kind: choice(TunnelVXLAN, TunnelGRE), labels: []string{NetworkOpenVSwitch}, fallback: quoted(TunnelVXLAN),
-				doc:     "`vxlan`: UDP port 4789. `gre`: IP protocol 47, with 12 bytes less overhead per packet.",
-				example: quoted(TunnelGRE)},
-			{name: "datapath", kind: choice(DatapathKernel, DatapathUserspace), labels: []string{NetworkOpenVSwitch}, fallback: quoted(DatapathKernel),
-				doc: "`kernel`: the kernel module openvswitch forwards packets. `userspace`: the Open vSwitch daemon forwards them, for kernels without that module. With `userspace`, every host needs a dedicated tunnel interface and a tunnel_address."},
-			{name: "interface", kind: text("interface", interfaceName), labels: []string{NetworkOpenVSwitch}, fallback: `"eth1"`,
-				doc: "With datapath = \"userspace\": the host interface for the tunnels. kinstall attaches the interface to an Open vSwitch bridge, and assigns tunnel_address to that bridge. The interface itself has no address."},
-			{name: "policies", kind: boolean(), labels: bridgedNetworks(),
-				doc:     "If `true`, kube-router enforces NetworkPolicy objects on every node. Otherwise they have no effect. See [Network policies](../guides/networks.md#network-policies).",
-				example: `true`},
-			{name: "policies_version", kind: text("version", atLeast("kube-router", "2.1.0", "")), labels: bridgedNetworks(),
-				computed: "`" + quoted(defaultKubeRouter) + "` with policies",
-				doc:      "kube-router's version, without a leading v.",
-				example:  quoted(defaultKubeRouter)},
+		Attrs: []schema.Attr{
+			{Name: "mtu", Kind: schema.Number(576, 65535), Labels: bridgedNetworks(),
+				Computed: "1450 with VXLAN (1430 with dual-stack), 1462 with GRE, otherwise 1500",
+				Doc:      "MTU of pod interfaces. A preflight check fails if the MTU of a host's interface is too small for this value.",
+				Example:  `1450`},
+			{Name: "backend", Kind: schema.Choice(FlannelVXLAN, FlannelHostGW), Labels: []string{NetworkFlannel}, Fallback: schema.Quoted(FlannelVXLAN),
+				Doc:     "`vxlan`: encapsulation on UDP port 8472, which works across routers. `host-gw`: direct routes, which require all hosts to be on one link.",
+				Example: schema.Quoted(FlannelHostGW)},
+			{Name: "store", Kind: schema.Choice(StoreKubernetes, StoreEtcd), Labels: []string{NetworkFlannel}, Fallback: schema.Quoted(StoreKubernetes),
+				Doc:     "Where flannel stores the subnet of each host. `kubernetes`: in the Node objects; flannel runs as a DaemonSet. `etcd`: in the cluster's etcd; flannel runs as a systemd service and starts before any container. Every node then has an etcd client certificate, which is limited to flannel's data (see `etcd.access`).",
+				Example: schema.Quoted(StoreEtcd)},
+			{Name: "version", Kind: schema.Text("version", upstream.AtLeast("flannel", "0.20.0", "")), Labels: []string{NetworkFlannel}, Fallback: schema.Quoted(upstream.DefaultFlannel),
+				Doc: "flannel's version, without a leading v."},
+			{Name: "mode", Kind: schema.Choice(BirdOSPF, BirdBGP), Labels: []string{NetworkBird}, Fallback: schema.Quoted(BirdOSPF),
+				Doc:     "`ospf`: nodes discover each other, so adding a node changes no other node. `bgp`: a full iBGP mesh, for links without multicast.",
+				Example: schema.Quoted(BirdBGP)},
+			{Name: "asn", Kind: schema.Number(1, 4294967294), Labels: []string{NetworkBird}, Fallback: "64512",
+				Doc: "The autonomous system number. It applies only with mode = \"bgp\"."},
+			{Name: "tunnel", Kind: schema.Choice(TunnelVXLAN, TunnelGRE), Labels: []string{NetworkOpenVSwitch}, Fallback: schema.Quoted(TunnelVXLAN),
+				Doc:     "`vxlan`: UDP port 4789. `gre`: IP protocol 47, with 12 bytes less overhead per packet.",
+				Example: schema.Quoted(TunnelGRE)},
+			{Name: "datapath", Kind: schema.Choice(DatapathKernel, DatapathUserspace), Labels: []string{NetworkOpenVSwitch}, Fallback: schema.Quoted(DatapathKernel),
+				Doc: "`kernel`: the kernel module openvswitch forwards packets. `userspace`: the Open vSwitch daemon forwards them, for kernels without that module. With `userspace`, every host needs a dedicated tunnel interface and a tunnel_address."},
+			{Name: "interface", Kind: schema.Text("interface", interfaceName), Labels: []string{NetworkOpenVSwitch}, Fallback: `"eth1"`,
+				Doc: "With datapath = \"userspace\": the host interface for the tunnels. kinstall attaches the interface to an Open vSwitch bridge, and assigns tunnel_address to that bridge. The interface itself has no address."},
+			{Name: "policies", Kind: schema.Boolean(), Labels: bridgedNetworks(),
+				Doc:     "If `true`, kube-router enforces NetworkPolicy objects on every node. Otherwise they have no effect. See [Network policies](../guides/networks.md#network-policies).",
+				Example: `true`},
+			{Name: "policies_version", Kind: schema.Text("version", upstream.AtLeast("kube-router", "2.1.0", "")), Labels: bridgedNetworks(),
+				Computed: "`" + schema.Quoted(upstream.DefaultKubeRouter) + "` with policies",
+				Doc:      "kube-router's version, without a leading v.",
+				Example:  schema.Quoted(upstream.DefaultKubeRouter)},
 		},
 	}
 }
 
 func (d *decoder) completeNetwork(inv *Inventory) {
 	n := &inv.Network
-	if !d.isSet(&n.MTU) && d.good(&n.Kind, &n.Backend, &n.Tunnel, &inv.Cluster.PodCIDRv6) && inv.Overhead() > 0 {
+	if !d.IsSet(&n.MTU) && d.Good(&n.Kind, &n.Backend, &n.Tunnel, &inv.Cluster.PodCIDRv6) && inv.Overhead() > 0 {
 		n.MTU = ethernetMTU - inv.Overhead()
 	}
-	if n.Policies && !d.isSet(&n.PoliciesVersion) {
-		n.PoliciesVersion = defaultKubeRouter
+	if n.Policies && !d.IsSet(&n.PoliciesVersion) {
+		n.PoliciesVersion = upstream.DefaultKubeRouter
 	}
 }
 
-// The method network checks that the chosen network plugin supports the IP family of the pod
+// network checks that the chosen network plugin supports the IP family of the pod
 // network and the size of the pod subnets.
 func (r *rules) network() {
 	n, c := &r.inv.Network, &r.inv.Cluster
-	if !r.good(&n.Kind) || !n.Bridged() {
+	if !r.Good(&n.Kind) || !n.Bridged() {
 		return
 	}
-	if r.good(&c.PodCIDR, &c.ServiceCIDR) && !c.PodCIDR.Addr().Is4() && !c.ServiceCIDR.Addr().Is4() {
-		r.report(networkFamily.at(r.subject(&c.PodCIDR, c), "pod_cidr is %s, but the network %q needs an IPv4 range.", c.PodCIDR, n.Kind).
-			advise("Use network \"external\", and install a pod network that supports IPv6."))
+	if r.Good(&c.PodCIDR, &c.ServiceCIDR) && !c.PodCIDR.Addr().Is4() && !c.ServiceCIDR.Addr().Is4() {
+		r.Report(problem.NetworkFamily.At(r.Subject(&c.PodCIDR, c), "pod_cidr is %s, but the network %q needs an IPv4 range.", c.PodCIDR, n.Kind).
+			Advise("Use network \"external\", and install a pod network that supports IPv6."))
 	}
 	r.policies()
-	if n.Kind == NetworkFlannel && r.good(&n.Store) && n.Store == StoreEtcd {
+	if n.Kind == NetworkFlannel && r.Good(&n.Store) && n.Store == StoreEtcd {
 		for _, s := range r.stacks() {
-			if !r.hasPods(s) || !r.good(s.size) {
+			if !r.hasPods(s) || !r.Good(s.size) {
 				continue
 			}
 			// flannel enforces the same limits.
 			if lo, hi := s.pods.Bits()+2, s.pods.Addr().BitLen()-2; *s.size < lo || *s.size > hi {
-				r.report(networkSize.at(r.eitherOf(s.size, s.pods), "With its data in etcd, flannel needs a prefix length of %d to %d for subnets of %s %s; %s is %d.", lo, hi, s.podCIDR, s.pods, s.podSubnetSize, *s.size).
-					advise("Choose another %s or a larger %s, or store = %q.", s.podSubnetSize, s.podCIDR, StoreKubernetes))
+				r.Report(problem.NetworkSize.At(r.eitherOf(s.size, s.pods), "With its data in etcd, flannel needs a prefix length of %d to %d for subnets of %s %s; %s is %d.", lo, hi, s.podCIDR, s.pods, s.podSubnetSize, *s.size).
+					Advise("Choose another %s or a larger %s, or store = %q.", s.podSubnetSize, s.podCIDR, StoreKubernetes))
 			}
 		}
 	}
 }
 
-// The method policies checks that network policies can be enforced.
+// policies checks that network policies can be enforced.
 func (r *rules) policies() {
 	n, c := &r.inv.Network, &r.inv.Cluster
 	switch {
 	case !n.Policies:
 	case r.standalone():
-		r.report(foreignAttribute.at(r.subject(&n.Policies, n), "Network policies need Kubernetes, but no host is a node.").advise("Remove the attribute."))
-	case r.isSet(&c.PodCIDRv6):
-		r.report(networkFamily.at(r.subject(&n.Policies, n), "kinstall enforces network policies only for IPv4, but pods also have IPv6 addresses%s.", r.elsewhere(&c.PodCIDRv6)).
-			advise("Use network %q with a pod network that enforces policies for both families, or remove policies.", NetworkExternal))
+		r.Report(problem.ForeignAttribute.At(r.Subject(&n.Policies, n), "Network policies need Kubernetes, but no host is a node.").Advise("Remove the attribute."))
+	case r.IsSet(&c.PodCIDRv6):
+		r.Report(problem.NetworkFamily.At(r.Subject(&n.Policies, n), "kinstall enforces network policies only for IPv4, but pods also have IPv6 addresses%s.", r.Elsewhere(&c.PodCIDRv6)).
+			Advise("Use network %q with a pod network that enforces policies for both families, or remove policies.", NetworkExternal))
 	}
 }
 
 // interfaceName validates the name of a network interface. The kernel allows at most 15 characters
 // (IFNAMSIZ). Only characters that need no quoting are accepted. Colons and spaces are excluded,
 // because they have a special meaning in ip(8).
-var interfaceName = matching(`^[A-Za-z0-9][A-Za-z0-9._-]{0,14}$`, invalidText, "is not the name of a network interface.", "Write it like \"eth1\"; `ip link` on the host lists them.")
+var interfaceName = schema.Matching(`^[A-Za-z0-9][A-Za-z0-9._-]{0,14}$`, problem.InvalidText, "is not the name of a network interface.", "Write it like \"eth1\"; `ip link` on the host lists them.")
+
+// tunnels checks that tunnel addresses are unique IPv4 addresses outside the pod and
+// service networks.
+func (r *rules) tunnels() {
+	c, n := &r.inv.Cluster, &r.inv.Network
+	ends := map[netip.Addr]*hostDecl{}
+	for _, h := range r.hosts {
+		if !r.IsSet(&h.TunnelAddress) || !r.Good(&h.TunnelAddress) {
+			continue
+		}
+		at, end := r.of(h, &h.TunnelAddress), h.TunnelAddress.Addr()
+		if !end.Is4() {
+			r.Report(problem.MixedFamilies.At(at, "%s is an %s address, but the tunnels support only IPv4.", end, family(end)).Advise("Write an IPv4 address.").From(r.Src[&h.TunnelAddress]))
+			continue
+		}
+		if other := ends[end]; other != nil {
+			r.Report(problem.DuplicateAddress.At(at, "%s is already the tunnel_address of %s (%s).", end, other.called(), r.Place(&other.TunnelAddress)).From(r.Src[&h.TunnelAddress]))
+		}
+		ends[end] = h
+		for _, other := range r.hosts {
+			if other != h && r.Good(&other.Address) && other.Address == end {
+				r.Report(problem.DuplicateAddress.At(at, "%s is the address of %s (%s).", end, other.called(), r.Place(&other.Address)).From(r.Src[&h.TunnelAddress]))
+			}
+		}
+		network := h.TunnelAddress.Masked()
+		for _, taken := range []struct {
+			name   string
+			prefix *netip.Prefix
+		}{{"pod_cidr", &c.PodCIDR}, {"service_cidr", &c.ServiceCIDR}} {
+			if r.Good(taken.prefix) && taken.prefix.Overlaps(network) {
+				r.Report(problem.NetworkOverlap.At(at, "The tunnel_address %s of %s is in %s, which overlaps with %s %s%s.", end, h.called(), network, taken.name, *taken.prefix, r.Elsewhere(taken.prefix)).From(r.Src[&h.TunnelAddress]))
+			}
+		}
+	}
+	if r.Good(&n.Kind, &n.Datapath) && n.Kind == NetworkOpenVSwitch && n.Datapath == DatapathUserspace {
+		r.tunnelNetwork()
+	}
+}
+
+// TunnelNetwork checks the requirements of the userspace datapath. Every host that runs containers
+// needs a tunnel address. All tunnel addresses must be in one network, and that network must not
+// contain any host's main address.
+func (r *rules) tunnelNetwork() {
+	var first *hostDecl
+	for _, h := range r.hosts {
+		if !r.Good(&h.Roles) || !h.RunsContainers() {
+			continue
+		}
+		if !r.IsSet(&h.TunnelAddress) {
+			r.Report(problem.MissingAttribute.At(r.of(h, &h.TunnelAddress), "%s has no tunnel_address, which datapath = %q needs.", h.called(), DatapathUserspace).
+				Advise("Add it to the host block, like tunnel_address = \"10.92.0.11/24\"."))
+			continue
+		}
+		if !r.Good(&h.TunnelAddress) || !h.TunnelAddress.Addr().Is4() {
+			continue
+		}
+		at, network := r.of(h, &h.TunnelAddress), h.TunnelAddress.Masked()
+		if first == nil {
+			first = h
+		}
+		if other := first.TunnelAddress.Masked(); other != network {
+			r.Report(problem.TunnelNetwork.At(at, "%s is in the network %s, but the tunnel_address of %s is in %s.", h.TunnelAddress.Addr(), network, first.called(), other).From(r.Src[&h.TunnelAddress]))
+			continue
+		}
+		for _, other := range r.hosts {
+			if r.Good(&other.Address) && network.Contains(other.Address) {
+				r.Report(problem.TunnelNetwork.At(at, "The tunnel network %s contains the address %s of %s.", network, other.Address, other.called()).From(r.Src[&h.TunnelAddress]))
+				break
+			}
+		}
+	}
+}
+
+func interfaceAddress() schema.Kind {
+	return schema.Parsed("IP address with prefix length", func(_ schema.Env, s string) (netip.Prefix, *problem.Problem) { return addressInNetwork(s) })
+}
+
+// addressInNetwork parses a host address with a prefix length.
+func addressInNetwork(s string) (netip.Prefix, *problem.Problem) {
+	bare, _, _ := strings.Cut(s, "/")
+	addr, f := schema.MachineAddress(bare)
+	if f != nil {
+		return netip.Prefix{}, f
+	}
+	p, err := netip.ParsePrefix(s)
+	if err != nil {
+		return p, problem.InvalidAddress.New("%s is not ADDRESS/LENGTH.", problem.Quote(s)).
+			Advise("Add the prefix length, like \"%s/24\".", addr)
+	}
+	if p.Masked().Addr() == addr && p.Bits() < addr.BitLen()-1 {
+		return p, problem.InvalidAddress.New("%s is a network, not a host address.", problem.Quote(s)).
+			Advise("Write the machine's own address, like \"%s/%d\".", addr.Next(), p.Bits())
+	}
+	return p, nil
+}

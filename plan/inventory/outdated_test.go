@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/upstream"
 )
 
 // TestDefaultsAreCurrent asks the Go module proxy for newer patch releases of the default versions.
@@ -14,15 +16,15 @@ func TestDefaultsAreCurrent(t *testing.T) {
 		t.Skip("part of make outdated")
 	}
 	defaults := map[string][]string{
-		"github.com/opencontainers/runc":            {defaultRunc},
-		"github.com/Mirantis/cri-dockerd":           {defaultCRIDockerd, previousCRIDockerd},
-		"github.com/containernetworking/plugins":    {defaultCNI},
-		"github.com/coredns/coredns":                {defaultCoreDNS},
-		"github.com/flannel-io/flannel":             {defaultFlannel},
-		"github.com/cloudnativelabs/kube-router/v2": {defaultKubeRouter},
+		"github.com/opencontainers/runc":            {upstream.DefaultRunc},
+		"github.com/Mirantis/cri-dockerd":           {upstream.DefaultCRIDockerd, upstream.PreviousCRIDockerd},
+		"github.com/containernetworking/plugins":    {upstream.DefaultCNI},
+		"github.com/coredns/coredns":                {upstream.DefaultCoreDNS},
+		"github.com/flannel-io/flannel":             {upstream.DefaultFlannel},
+		"github.com/cloudnativelabs/kube-router/v2": {upstream.DefaultKubeRouter},
 	}
-	for _, r := range releases() {
-		for module, version := range map[string]string{"k8s.io/kubernetes": r.patch, "go.etcd.io/etcd/server/v3": r.etcd, "github.com/containerd/containerd/v2": r.containerd} {
+	for _, r := range upstream.Releases() {
+		for module, version := range map[string]string{"k8s.io/kubernetes": r.Patch, "go.etcd.io/etcd/server/v3": r.Etcd, "github.com/containerd/containerd/v2": r.Containerd} {
 			if !slices.Contains(defaults[module], version) {
 				defaults[module] = append(defaults[module], version)
 			}
@@ -47,7 +49,7 @@ func TestDefaultsAreCurrent(t *testing.T) {
 			case newest == "":
 				t.Errorf("%s: the module proxy lists no release of %s", module, MinorOf(version))
 			case CompareVersions(newest, version) > 0:
-				t.Errorf("%s: update %s to %s in plan/inventory/releases.go", module, version, newest)
+				t.Errorf("%s: update %s to %s in plan/inventory/internal/upstream/releases.go", module, version, newest)
 			}
 		}
 	}

@@ -7,6 +7,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/hcl/v2"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // inPools returns an inventory with a control-plane node, and a worker "b" in the pool "p".
@@ -200,21 +203,21 @@ host "d" {
 
 // The example of each attribute is valid in pools and hosts.
 func TestSchemaExamplesOfPools(t *testing.T) {
-	mustLoad(t, strings.Replace(inPools("", "", ""), "pool \"p\" {", poolBlock().example+"\npool \"p\" {", 1))
+	mustLoad(t, strings.Replace(inPools("", "", ""), "pool \"p\" {", poolBlock().Example+"\npool \"p\" {", 1))
 	b := poolBlock()
-	for _, a := range b.attrs {
-		mustLoad(t, inPools("", a.name+" = "+a.shown(), ""))
+	for _, a := range b.Attrs {
+		mustLoad(t, inPools("", a.Name+" = "+a.Shown(), ""))
 	}
-	for _, n := range b.blocks {
-		for _, a := range n.attrs {
-			if a.refusal != nil {
+	for _, n := range b.Blocks {
+		for _, a := range n.Attrs {
+			if a.Refusal != nil {
 				continue
 			}
 			top := ""
-			if len(a.labels) > 0 {
-				top = fmt.Sprintf("%s %q {}", n.name, a.labels[0])
+			if len(a.Labels) > 0 {
+				top = fmt.Sprintf("%s %q {}", n.Name, a.Labels[0])
 			}
-			block := fmt.Sprintf("%s {\n %s = %s\n}", n.name, a.name, a.shown())
+			block := fmt.Sprintf("%s {\n %s = %s\n}", n.Name, a.Name, a.Shown())
 			mustLoad(t, inPools(top, block, ""))
 			mustLoad(t, inPools(top, "", block))
 		}
@@ -224,16 +227,16 @@ func TestSchemaExamplesOfPools(t *testing.T) {
 // A pool's kubelet or runtime block rejects an attribute if and only if the schema marks it as
 // clusterWide.
 func TestClusterWideAttributesCannotBeOverridden(t *testing.T) {
-	for _, b := range []*block{kubeletBlock(), runtimeBlock()} {
-		n := poolBlock().nested(b.name)
-		for _, a := range b.attrs {
+	for _, b := range []*schema.Block{kubeletBlock(), runtimeBlock()} {
+		n := poolBlock().Nested(b.Name)
+		for _, a := range b.Attrs {
 			refused := false
-			_, _, diags := loadText(inPools("", fmt.Sprintf("%s {\n %s = %s\n}", n.name, a.name, a.shown()), ""), Options{})
+			_, _, diags := loadText(inPools("", fmt.Sprintf("%s {\n %s = %s\n}", n.Name, a.Name, a.Shown()), ""), Options{})
 			for _, diag := range diags {
-				refused = refused || diag.Summary == commonSetting.summary
+				refused = refused || diag.Summary == problem.CommonSetting.Summary
 			}
-			if refused != a.clusterWide {
-				t.Errorf("%s.%s: refused %v\n%s", b.name, a.name, refused, render(t, map[string]*hcl.File{}, diags))
+			if refused != a.ClusterWide {
+				t.Errorf("%s.%s: refused %v\n%s", b.Name, a.Name, refused, render(t, map[string]*hcl.File{}, diags))
 			}
 		}
 	}

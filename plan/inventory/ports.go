@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 	"k8s.io/apimachinery/pkg/util/net"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
 )
 
 // servicePorts maps the ports that cluster components use on a host to a description.
@@ -44,14 +46,14 @@ func takenPorts(h *hostDecl) map[int]string {
 func (r *rules) sshPorts() {
 	reported := make(map[hcl.Range]bool) // report a shared setting once, not for each host
 	for _, h := range r.hosts {
-		if !r.good(&h.SSH.Port, &h.Roles) {
+		if !r.Good(&h.SSH.Port, &h.Roles) {
 			continue
 		}
 		by, at := servicePorts(h)[h.SSH.Port], r.of(h, &h.SSH.Port)
 		if by != "" && !reported[*at] {
 			reported[*at] = true
-			r.report(portConflict.at(at, "Port %d of %s is used by %s; sshd can't listen there.", h.SSH.Port, h.called(), by).
-				advise("Move sshd to another port.").from(r.src[&h.SSH.Port]))
+			r.Report(problem.PortConflict.At(at, "Port %d of %s is used by %s; sshd can't listen there.", h.SSH.Port, h.called(), by).
+				Advise("Move sshd to another port.").From(r.Src[&h.SSH.Port]))
 		}
 	}
 }
@@ -67,32 +69,32 @@ const (
 // example, a Service with NodePort 6443 would make the API unreachable.
 func (r *rules) nodePorts() {
 	server, lb := &r.inv.APIServer, r.inv.LoadBalancer
-	if !r.good(&r.inv.Cluster.Version) || r.inv.Cluster.Version == "" {
+	if !r.Good(&r.inv.Cluster.Version) || r.inv.Cluster.Version == "" {
 		return
 	}
 	said, set := server.Args[nodePortFlag]
 	text := cmp.Or(said, usualNodePorts)
 	ports, err := net.ParsePortRange(text)
-	at := r.subject(&server.Args, server, nodePortFlag)
+	at := r.Subject(&server.Args, server, nodePortFlag)
 	if err != nil || ports.Size == 0 {
-		r.report(invalidArgument.at(at, "%s is not a port range. The API server would not start.", quote(text)).advise("Write it like %q.", usualNodePorts))
+		r.Report(problem.InvalidArgument.At(at, "%s is not a port range. The API server would not start.", problem.Quote(text)).Advise("Write it like %q.", usualNodePorts))
 		return
 	}
 	if ports.Size == 1 {
-		r.report(nodePortConflict.at(at, "The NodePort range %s has only one port.", text).advise("Write a range, like %q.", usualNodePorts))
+		r.Report(problem.NodePortConflict.At(at, "The NodePort range %s has only one port.", text).Advise("Write a range, like %q.", usualNodePorts))
 	}
 	where := text
 	if set {
-		where += r.elsewhere(&server.Args)
+		where += r.Elsewhere(&server.Args)
 	}
 
 	taken, balances := map[int]string{}, false
 	for _, h := range r.hosts {
-		if !r.good(&h.Roles, &h.SSH.Port) || !h.IsNode() {
+		if !r.Good(&h.Roles, &h.SSH.Port) || !h.IsNode() {
 			continue
 		}
 		maps.Copy(taken, takenPorts(h))
-		balances = balances || lb != nil && r.good(&lb.Kind, &lb.Hosts, &lb.Port) && (lb.Kind == BalancerLocal || slices.Contains(lb.Hosts, h.Name))
+		balances = balances || lb != nil && r.Good(&lb.Kind, &lb.Hosts, &lb.Port) && (lb.Kind == BalancerLocal || slices.Contains(lb.Hosts, h.Name))
 	}
 	if balances {
 		chosen := map[*int]any{&lb.Port: lb}
@@ -100,10 +102,10 @@ func (r *rules) nodePorts() {
 			chosen[&l.Port] = l
 		}
 		for port, block := range chosen {
-			if !r.isSet(port) {
+			if !r.IsSet(port) {
 				taken[*port] = "the load balancer"
-			} else if r.good(port) && ports.Contains(*port) {
-				r.report(nodePortConflict.at(r.subject(port, block), "Port %d is inside the NodePort range %s.", *port, where).advise("Choose a port outside that range."))
+			} else if r.Good(port) && ports.Contains(*port) {
+				r.Report(problem.NodePortConflict.At(r.Subject(port, block), "Port %d is inside the NodePort range %s.", *port, where).Advise("Choose a port outside that range."))
 			}
 		}
 	}
@@ -114,6 +116,6 @@ func (r *rules) nodePorts() {
 		}
 	}
 	if set && len(both) > 0 {
-		r.report(nodePortConflict.at(at, "The NodePort range contains ports that nodes use: %s.", strings.Join(both, ", ")).advise("Choose a range without these ports. The default is %s.", usualNodePorts))
+		r.Report(problem.NodePortConflict.At(at, "The NodePort range contains ports that nodes use: %s.", strings.Join(both, ", ")).Advise("Choose a range without these ports. The default is %s.", usualNodePorts))
 	}
 }

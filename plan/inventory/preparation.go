@@ -7,6 +7,9 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // Preparation is the `preparation` block, which configures the hosts' operating system.
@@ -17,25 +20,25 @@ type Preparation struct {
 	Sysctls      map[string]string // the user's kernel settings, in addition to kinstall's own
 }
 
-func preparationBlock() *block {
-	return &block{
-		name: "preparation",
-		doc:  "Operating system settings of the hosts.",
-		example: `preparation {
+func preparationBlock() *schema.Block {
+	return &schema.Block{
+		Name: "preparation",
+		Doc:  "Operating system settings of the hosts.",
+		Example: `preparation {
   set_hostname = true
   sysctls      = { "fs.inotify.max_user_watches" = 1048576 }
 }`,
-		attrs: []attr{
-			{name: "set_hostname", kind: boolean(), fallback: `false`,
-				doc:     "If `true`, kinstall sets each machine's hostname to the host's name, or to its hostname attribute. Otherwise a different hostname is an error.",
-				example: `true`},
-			{name: "swap", kind: choice("off", "keep"), fallback: `"off"`,
-				doc: "`off` disables swap permanently. `keep` does not change swap, and sets failSwapOn = false for the kubelet."},
-			{name: "max_clock_skew", kind: duration(10 * time.Millisecond), fallback: `"2s"`,
-				doc: "The largest allowed difference between the clocks of two hosts."},
-			{name: "sysctls", kind: textMap("map of sysctls", sysctlName, sysctlValue),
-				doc:     "Additional kernel settings for every host. On hosts that run containers, kinstall raises fs.inotify.max_user_instances to at least 8192 and fs.inotify.max_user_watches to at least 1048576; values here override these minimums. You can't change settings that pod networking needs, such as `net.ipv4.ip_forward = 1`.",
-				example: `{ "fs.inotify.max_user_watches" = 1048576 }`},
+		Attrs: []schema.Attr{
+			{Name: "set_hostname", Kind: schema.Boolean(), Fallback: `false`,
+				Doc:     "If `true`, kinstall sets each machine's hostname to the host's name, or to its hostname attribute. Otherwise a different hostname is an error.",
+				Example: `true`},
+			{Name: "swap", Kind: schema.Choice("off", "keep"), Fallback: `"off"`,
+				Doc: "`off` disables swap permanently. `keep` does not change swap, and sets failSwapOn = false for the kubelet."},
+			{Name: "max_clock_skew", Kind: schema.Duration(10 * time.Millisecond), Fallback: `"2s"`,
+				Doc: "The largest allowed difference between the clocks of two hosts."},
+			{Name: "sysctls", Kind: schema.TextMap("map of sysctls", sysctlName, sysctlValue),
+				Doc:     "Additional kernel settings for every host. On hosts that run containers, kinstall raises fs.inotify.max_user_instances to at least 8192 and fs.inotify.max_user_watches to at least 1048576; values here override these minimums. You can't change settings that pod networking needs, such as `net.ipv4.ip_forward = 1`.",
+				Example: `{ "fs.inotify.max_user_watches" = 1048576 }`},
 		},
 	}
 }
@@ -92,7 +95,7 @@ func (r *rules) sysctls() {
 }
 
 func (r *rules) sysctlsOf(values *map[string]string, block any) {
-	if !r.good(values, &r.inv.Network.Kind, &r.inv.Cluster.PodCIDRv6) || !slices.ContainsFunc(r.hosts, (*hostDecl).RunsContainers) {
+	if !r.Good(values, &r.inv.Network.Kind, &r.inv.Cluster.PodCIDRv6) || !slices.ContainsFunc(r.hosts, (*hostDecl).RunsContainers) {
 		return
 	}
 	needed := append(r.inv.ContainerSysctls(), Sysctl{"net.ipv4.conf.all.forwarding", "1"}) // an alias of net.ipv4.ip_forward
@@ -103,14 +106,14 @@ func (r *rules) sysctlsOf(values *map[string]string, block any) {
 	for _, key := range slices.Sorted(maps.Keys(*values)) {
 		for _, s := range kubelets {
 			if strings.ReplaceAll(key, "/", ".") == s.Name && (*values)[key] != s.Value {
-				r.report(invalidSysctl.at(r.subject(values, block, key), "%s must be %s. Kubelets don't start with any other value.", s.Name, s.Value).
-					advise("Remove it. Or set kubelet.settings = { protectKernelDefaults = false }; the kubelets then set the value themselves."))
+				r.Report(problem.InvalidSysctl.At(r.Subject(values, block, key), "%s must be %s. Kubelets don't start with any other value.", s.Name, s.Value).
+					Advise("Remove it. Or set kubelet.settings = { protectKernelDefaults = false }; the kubelets then set the value themselves."))
 			}
 		}
 		for _, s := range needed {
 			if strings.ReplaceAll(key, "/", ".") == s.Name && (*values)[key] != s.Value {
-				r.report(invalidSysctl.at(r.subject(values, block, key), "%s must be %s on hosts that run containers, because pod networking depends on it.", s.Name, s.Value).
-					advise("Leave it out."))
+				r.Report(problem.InvalidSysctl.At(r.Subject(values, block, key), "%s must be %s on hosts that run containers, because pod networking depends on it.", s.Name, s.Value).
+					Advise("Leave it out."))
 			}
 		}
 	}
@@ -120,11 +123,11 @@ func (r *rules) sysctlsOf(values *map[string]string, block any) {
 // kubelet requires any. preparation.sysctls applies to all hosts, so a conflict with one node is
 // enough to reject a value.
 func (r *rules) kubeletSysctls() []Sysctl {
-	if !r.good(&r.inv.Cluster.Hardening) || len(r.with(RoleMaster)) == 0 {
+	if !r.Good(&r.inv.Cluster.Hardening) || len(r.with(RoleMaster)) == 0 {
 		return nil
 	}
 	for _, h := range r.hosts {
-		if !h.IsNode() || !r.good(&h.Kubelet.Settings, &h.Kubelet.Args) {
+		if !h.IsNode() || !r.Good(&h.Kubelet.Settings, &h.Kubelet.Args) {
 			continue
 		}
 		if needed := r.inv.KubeletSysctls(h.Kubelet); needed != nil {
@@ -136,9 +139,9 @@ func (r *rules) kubeletSysctls() []Sysctl {
 
 var sysctlForm = regexp.MustCompile(`^[a-z0-9_-]+(\.[A-Za-z0-9_-]+|/[A-Za-z0-9_.-]+)+$`)
 
-func sysctlName(s string) *problem {
+func sysctlName(s string) *problem.Problem {
 	if !sysctlForm.MatchString(s) || strings.Contains(s, "..") {
-		return problemf(invalidSysctl, "%s is not the name of a kernel setting.", quote(s))
+		return problem.InvalidSysctl.New("%s is not the name of a kernel setting.", problem.Quote(s))
 	}
 	return nil
 }
@@ -147,9 +150,9 @@ func sysctlName(s string) *problem {
 // kernel returns such a value exactly as it was written.
 var sysctlValueForm = regexp.MustCompile(`^[!-~]([ -~\t]*[!-~])?$`)
 
-func sysctlValue(s string) *problem {
+func sysctlValue(s string) *problem.Problem {
 	if len(s) > 1024 || !sysctlValueForm.MatchString(s) {
-		return problemf(invalidSysctl, "%s is not a valid sysctl value: expected one line of printable ASCII, without leading or trailing spaces.", quote(s))
+		return problem.InvalidSysctl.New("%s is not a valid sysctl value: expected one line of printable ASCII, without leading or trailing spaces.", problem.Quote(s))
 	}
 	return nil
 }

@@ -7,6 +7,10 @@ import (
 	"strings"
 
 	"github.com/hashicorp/hcl/v2"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
+	"github.com/kinstall/kinstall/plan/inventory/internal/upstream"
 )
 
 // referencePages lists the reference pages and the blocks that each page describes. The last page
@@ -30,9 +34,9 @@ const (
 
 // reference generates the inventory reference from the schema, keyed by file name.
 func reference() map[string][]byte {
-	blocks := map[string]*block{}
-	for _, b := range schema().blocks {
-		blocks[b.name] = b
+	blocks := map[string]*schema.Block{}
+	for _, b := range topLevel().Blocks {
+		blocks[b.Name] = b
 	}
 	var index bytes.Buffer
 	index.WriteString(referenceHead + "## Blocks\n")
@@ -49,7 +53,7 @@ func reference() map[string][]byte {
 			if page.file == mainPage {
 				anchor = "" // the heading already has this anchor
 			}
-			fmt.Fprintf(&index, "- %s[`%s`](%s#%s): %s\n", anchor, b.form(), page.file, name, firstSentence(b.doc))
+			fmt.Fprintf(&index, "- %s[`%s`](%s#%s): %s\n", anchor, b.Form(), page.file, name, firstSentence(b.Doc))
 			referBlock(&out, b, 2, "")
 		}
 		pages[page.file] = out.Bytes()
@@ -97,55 +101,55 @@ func firstSentence(s string) string {
 	return s
 }
 
-func referBlock(out *bytes.Buffer, b *block, level int, outer string) {
-	fmt.Fprintf(out, "%s %s%s\n\n%s", strings.Repeat("#", level), outer, b.name, b.doc)
+func referBlock(out *bytes.Buffer, b *schema.Block, level int, outer string) {
+	fmt.Fprintf(out, "%s %s%s\n\n%s", strings.Repeat("#", level), outer, b.Name, b.Doc)
 	switch {
-	case b.required:
+	case b.Required:
 		out.WriteString(" Required.")
-	case b.many:
+	case b.Many:
 	default:
 		out.WriteString(" Optional.")
 	}
-	if b.many {
+	if b.Many {
 		out.WriteString(" You can repeat this block.")
 	}
 	out.WriteString("\n\n")
-	if b.overrides != nil {
-		fmt.Fprintf(out, "Accepts %s, as in the top-level [`%s`](%s#%[2]s) block.\n\n", narrowedNames(b), b.name, pageOf(b.name))
+	if b.Overrides != nil {
+		fmt.Fprintf(out, "Accepts %s, as in the top-level [`%s`](%s#%[2]s) block.\n\n", narrowedNames(b), b.Name, pageOf(b.Name))
 		return
 	}
-	path := strings.Split(outer+b.name, " › ")
-	if b.label != nil {
-		fmt.Fprintf(out, "`%s`: %s Can change: %s.\n\n", b.form(), b.label.doc, changeText(settingOf(path, b.label.name)))
+	path := strings.Split(outer+b.Name, " › ")
+	if b.Label != nil {
+		fmt.Fprintf(out, "`%s`: %s Can change: %s.\n\n", b.Form(), b.Label.Doc, changeText(settingOf(path, b.Label.Name)))
 	}
-	if b.example != "" {
-		fmt.Fprintf(out, "```hcl\n%s\n```\n\n", b.example)
+	if b.Example != "" {
+		fmt.Fprintf(out, "```hcl\n%s\n```\n\n", b.Example)
 	}
-	if len(b.attrs) > 0 {
+	if len(b.Attrs) > 0 {
 		out.WriteString("| attribute | type | default | can change | description |\n|---|---|---|---|---|\n")
-		for _, a := range b.attrs {
-			if a.refusal != nil {
+		for _, a := range b.Attrs {
+			if a.Refusal != nil {
 				continue
 			}
-			fmt.Fprintf(out, "| `%s` | %s | %s | %s | %s Example: `%s` |\n", a.name, cell(a.kind.name), cell(defaultText(a)), changeText(settingOf(path, a.name)), cell(onlyFor(b, a)+a.doc), strings.ReplaceAll(a.shown(), "|", `\|`))
+			fmt.Fprintf(out, "| `%s` | %s | %s | %s | %s Example: `%s` |\n", a.Name, cell(a.Kind.Name), cell(defaultText(a)), changeText(settingOf(path, a.Name)), cell(onlyFor(b, a)+a.Doc), strings.ReplaceAll(a.Shown(), "|", `\|`))
 		}
 		out.WriteByte('\n')
 	}
-	for _, n := range b.blocks {
-		referBlock(out, n, min(level+1, 6), outer+b.name+" › ")
+	for _, n := range b.Blocks {
+		referBlock(out, n, min(level+1, 6), outer+b.Name+" › ")
 	}
 }
 
 // narrowedNames lists the attributes and blocks that a pool or host can override.
-func narrowedNames(b *block) string {
+func narrowedNames(b *schema.Block) string {
 	var attrs, blocks []string
-	for _, a := range b.attrs {
-		if a.refusal == nil {
-			attrs = append(attrs, "`"+a.name+"`")
+	for _, a := range b.Attrs {
+		if a.Refusal == nil {
+			attrs = append(attrs, "`"+a.Name+"`")
 		}
 	}
-	for _, n := range b.blocks {
-		blocks = append(blocks, "`"+n.name+"`")
+	for _, n := range b.Blocks {
+		blocks = append(blocks, "`"+n.Name+"`")
 	}
 	names := strings.Join(attrs, ", ")
 	if len(blocks) > 0 {
@@ -156,10 +160,10 @@ func narrowedNames(b *block) string {
 
 // onlyFor returns a sentence that lists the block labels for which an attribute is valid. It
 // returns "" if the attribute is valid for all labels.
-func onlyFor(b *block, a attr) string {
+func onlyFor(b *schema.Block, a schema.Attr) string {
 	var labels []string
-	for _, label := range a.labels {
-		labels = append(labels, fmt.Sprintf("`%s %q`", b.name, label))
+	for _, label := range a.Labels {
+		labels = append(labels, fmt.Sprintf("`%s %q`", b.Name, label))
 	}
 	if len(labels) == 0 {
 		return ""
@@ -169,49 +173,49 @@ func onlyFor(b *block, a attr) string {
 
 func cell(s string) string { return strings.ReplaceAll(s, "|", `\|`) }
 
-func defaultText(a attr) string {
+func defaultText(a schema.Attr) string {
 	switch {
-	case a.required && a.kubernetes:
+	case a.Required && a.Kubernetes:
 		return "**required** with Kubernetes"
-	case a.required:
+	case a.Required:
 		return "**required**"
-	case a.fallback != "":
-		return "`" + a.fallback + "`"
-	case a.computed != "":
-		return a.computed
+	case a.Fallback != "":
+		return "`" + a.Fallback + "`"
+	case a.Computed != "":
+		return a.Computed
 	}
 	return "none"
 }
 
 func referExpressions(out *bytes.Buffer) {
 	out.WriteString("## Expressions\n\nAn attribute's value can be an HCL expression: `var.NAME`, `local.NAME`, `\"text ${var.NAME}\"`, conditions, `for` expressions and calls of these functions. Expressions can't refer to other blocks.\n\n| function | example | result |\n|---|---|---|\n")
-	for _, c := range (&decoder{}).callables() {
-		fmt.Fprintf(out, "| `%s` | `%s` | %s |\n", c.name, c.use, c.doc)
+	for _, c := range (&schema.Decoder{}).Callables() {
+		fmt.Fprintf(out, "| `%s` | `%s` | %s |\n", c.Name, c.Use, c.Doc)
 	}
 	out.WriteByte('\n')
 }
 
 func referVersions(out *bytes.Buffer) {
 	out.WriteString("## Versions\n\n| Kubernetes | end of life | default etcd | supported etcd | default containerd | oldest containerd | default pause |\n|---|---|---|---|---|---|---|\n")
-	for _, r := range releases() {
-		fmt.Fprintf(out, "| %s | %s | %s | %s to %s | %s | %s | %s |\n", r.minor, r.endOfLife, r.etcd, r.etcdMin, r.etcdMax, r.containerd, r.containerdMin, r.pause)
+	for _, r := range upstream.Releases() {
+		fmt.Fprintf(out, "| %s | %s | %s | %s to %s | %s | %s | %s |\n", r.Minor, r.EndOfLife, r.Etcd, r.EtcdMin, r.EtcdMax, r.Containerd, r.ContainerdMin, r.Pause)
 	}
 	out.WriteString("\nThe next minor version gets the defaults of the first row. kinstall warns about that version, about pre-releases such as `1.38.0-rc.0`, and about versions past their end of life.\n" +
 		"\nIf the lock file lists a newer minor version of containerd than the default, the cluster keeps that minor version. A cluster without Kubernetes gets the defaults of the first row, and then keeps its minor versions of etcd and containerd.")
-	fmt.Fprintf(out, " If the lock file lists cri-dockerd %s, the default is %s.\n", MinorOf(previousCRIDockerd), previousCRIDockerd)
+	fmt.Fprintf(out, " If the lock file lists cri-dockerd %s, the default is %s.\n", MinorOf(upstream.PreviousCRIDockerd), upstream.PreviousCRIDockerd)
 	fmt.Fprintf(out, "\nDefaults for all Kubernetes versions: runc %s, cri-dockerd %s, CNI plugins %s, CoreDNS %s, flannel %s, kube-router %s.\n\n",
-		defaultRunc, defaultCRIDockerd, defaultCNI, defaultCoreDNS, defaultFlannel, defaultKubeRouter)
+		upstream.DefaultRunc, upstream.DefaultCRIDockerd, upstream.DefaultCNI, upstream.DefaultCoreDNS, upstream.DefaultFlannel, upstream.DefaultKubeRouter)
 }
 
 func referMessages() []byte {
 	var out bytes.Buffer
 	out.WriteString("# Inventory: validation errors and warnings\n\n" + referenceMark + "kinstall reports all problems at once, each with its file, line and a hint. The first column is the `summary` field of the JSON output. Syntax errors come from the HCL parser and are not listed here.\n\n| message | meaning | what to do |\n|---|---|---|\n")
-	for _, e := range problemClasses {
-		summary := e.summary
-		if e.severity == hcl.DiagWarning {
+	for _, e := range problem.Classes {
+		summary := e.Summary
+		if e.Severity == hcl.DiagWarning {
 			summary += " (warning)"
 		}
-		fmt.Fprintf(&out, "| %s | %s | %s |\n", cell(summary), cell(e.meaning), cell(e.hint))
+		fmt.Fprintf(&out, "| %s | %s | %s |\n", cell(summary), cell(e.Meaning), cell(e.Hint))
 	}
 	return out.Bytes()
 }

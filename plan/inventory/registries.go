@@ -4,6 +4,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // Proxy is the `proxy` block of the runtime: the HTTP proxy for registries.
@@ -62,96 +65,96 @@ func registriesOver(wide, said []*Registry) []*Registry {
 	return all
 }
 
-func proxyBlock() *block {
-	return &block{
-		name: "proxy",
-		doc:  "The HTTP proxy that the runtime uses to reach registries. The pod and service networks, the cluster domain and the endpoint always bypass the proxy.",
-		attrs: []attr{
-			{name: "http", kind: text("URL", plainURL("http", "https")),
-				doc:     "The proxy for http:// addresses.",
-				example: `"http://proxy.example.com:3128"`},
-			{name: "https", kind: text("URL", plainURL("http", "https")),
-				doc:     "The proxy for https:// addresses.",
-				example: `"http://proxy.example.com:3128"`},
-			{name: "no_proxy", kind: list("names and networks", noProxyEntry, false),
-				doc:     "Additional destinations that bypass the proxy: names, domains (`.example.com`), addresses and networks.",
-				example: `[".example.com", "10.0.0.0/8"]`},
+func proxyBlock() *schema.Block {
+	return &schema.Block{
+		Name: "proxy",
+		Doc:  "The HTTP proxy that the runtime uses to reach registries. The pod and service networks, the cluster domain and the endpoint always bypass the proxy.",
+		Attrs: []schema.Attr{
+			{Name: "http", Kind: schema.Text("URL", schema.PlainURL("http", "https")),
+				Doc:     "The proxy for http:// addresses.",
+				Example: `"http://proxy.example.com:3128"`},
+			{Name: "https", Kind: schema.Text("URL", schema.PlainURL("http", "https")),
+				Doc:     "The proxy for https:// addresses.",
+				Example: `"http://proxy.example.com:3128"`},
+			{Name: "no_proxy", Kind: schema.List("names and networks", noProxyEntry, false),
+				Doc:     "Additional destinations that bypass the proxy: names, domains (`.example.com`), addresses and networks.",
+				Example: `[".example.com", "10.0.0.0/8"]`},
 		},
 	}
 }
 
-func registryBlock() *block {
-	return &block{
-		name:   "registry",
-		doc:    "Mirrors, CA and credentials for an image registry, such as a private registry.",
-		many:   true,
-		unique: true,
-		label: &label{name: "HOST", doc: "The registry as it appears in image references, including any port: `docker.io`, `registry.example.com:5000`.",
-			kind: text("registry", registryName), field: "Name"},
-		field: "Registries",
-		attrs: []attr{
-			{name: "mirrors", kind: list("URLs", plainURL("https", "http"), false),
-				doc:     "Mirrors of the registry. The runtime tries them in this order, and then the registry itself. It sends no credentials to mirrors. Docker supports mirrors only for `docker.io`.",
-				example: `["https://mirror.example.com"]`},
-			{name: "ca_file", kind: filePath(), computed: "the hosts' system CAs",
-				doc:     "Local file with the CA certificates (PEM) that verify the registry.",
-				example: `"registry-ca.pem"`},
-			{name: "username", kind: text("user name", registryUser),
-				doc:     "User name for the registry. Requires password_file.",
-				example: `"puller"`},
-			{name: "password_file", kind: filePath(),
-				doc:     "Local file with the password. A trailing newline is ignored. On nodes, the kubelet uses the credentials (/var/lib/kubelet/config.json). On Docker hosts without Kubernetes, root's `docker` command uses them (/root/.docker/config.json). containerd hosts without Kubernetes don't use them.",
-				example: `"secrets/registry-password"`},
+func registryBlock() *schema.Block {
+	return &schema.Block{
+		Name:   "registry",
+		Doc:    "Mirrors, CA and credentials for an image registry, such as a private registry.",
+		Many:   true,
+		Unique: true,
+		Label: &schema.Label{Name: "HOST", Doc: "The registry as it appears in image references, including any port: `docker.io`, `registry.example.com:5000`.",
+			Kind: schema.Text("registry", registryName), Field: "Name"},
+		Field: "Registries",
+		Attrs: []schema.Attr{
+			{Name: "mirrors", Kind: schema.List("URLs", schema.PlainURL("https", "http"), false),
+				Doc:     "Mirrors of the registry. The runtime tries them in this order, and then the registry itself. It sends no credentials to mirrors. Docker supports mirrors only for `docker.io`.",
+				Example: `["https://mirror.example.com"]`},
+			{Name: "ca_file", Kind: schema.FilePath(), Computed: "the hosts' system CAs",
+				Doc:     "Local file with the CA certificates (PEM) that verify the registry.",
+				Example: `"registry-ca.pem"`},
+			{Name: "username", Kind: schema.Text("user name", registryUser),
+				Doc:     "User name for the registry. Requires password_file.",
+				Example: `"puller"`},
+			{Name: "password_file", Kind: schema.FilePath(),
+				Doc:     "Local file with the password. A trailing newline is ignored. On nodes, the kubelet uses the credentials (/var/lib/kubelet/config.json). On Docker hosts without Kubernetes, root's `docker` command uses them (/root/.docker/config.json). containerd hosts without Kubernetes don't use them.",
+				Example: `"secrets/registry-password"`},
 		},
 	}
 }
 
-// The method proxy reports a proxy block that sets no URL. An empty proxy block is allowed in a
+// proxy reports a proxy block that sets no URL. An empty proxy block is allowed in a
 // pool or host, where it turns off the inherited proxy.
 func (r *rules) proxy(said *Runtime) {
 	p := said.Proxy
-	if p == nil || !r.good(&p.HTTP, &p.HTTPS) || p.orNone() != nil || said != &r.inv.Runtime && !r.isSet(&p.NoProxy) {
+	if p == nil || !r.Good(&p.HTTP, &p.HTTPS) || p.orNone() != nil || said != &r.inv.Runtime && !r.IsSet(&p.NoProxy) {
 		return
 	}
-	r.report(missingAttribute.at(r.subject(p, p), "The proxy block sets neither http nor https."))
+	r.Report(problem.MissingAttribute.At(r.Subject(p, p), "The proxy block sets neither http nor https."))
 }
 
 func (r *rules) registry(runtime string, registry *Registry) {
-	if r.good(&registry.Username, &registry.PasswordFile) && (registry.Username == "") != (registry.PasswordFile == "") {
-		r.report(invalidRegistry.at(r.subject(registry, registry), "Logging in to %q requires both a user name and a password.", registry.Name).
-			advise("Set both username and password_file."))
+	if r.Good(&registry.Username, &registry.PasswordFile) && (registry.Username == "") != (registry.PasswordFile == "") {
+		r.Report(problem.InvalidRegistry.At(r.Subject(registry, registry), "Logging in to %q requires both a user name and a password.", registry.Name).
+			Advise("Set both username and password_file."))
 	}
-	if runtime != RuntimeDocker || !r.good(&registry.Name, &registry.Mirrors) {
+	if runtime != RuntimeDocker || !r.Good(&registry.Name, &registry.Mirrors) {
 		return
 	}
 	if len(registry.Mirrors) > 0 && registry.Name != DockerHub {
-		r.report(invalidRegistry.at(r.subject(&registry.Mirrors, registry), "Docker supports mirrors only for %q, not for %q.", DockerHub, registry.Name).
-			advise("Name the mirror in image references, or use runtime \"containerd\"."))
+		r.Report(problem.InvalidRegistry.At(r.Subject(&registry.Mirrors, registry), "Docker supports mirrors only for %q, not for %q.", DockerHub, registry.Name).
+			Advise("Name the mirror in image references, or use runtime \"containerd\"."))
 		return
 	}
 	for i, mirror := range registry.Mirrors {
 		if _, host, _ := strings.Cut(mirror, "://"); strings.Contains(strings.TrimRight(host, "/"), "/") {
-			r.report(invalidRegistry.at(r.subject(&registry.Mirrors, registry, i), "Docker does not support mirrors with a path, such as %q.", mirror).
-				advise("Use a mirror with its own host name."))
+			r.Report(problem.InvalidRegistry.At(r.Subject(&registry.Mirrors, registry, i), "Docker does not support mirrors with a path, such as %q.", mirror).
+				Advise("Use a mirror with its own host name."))
 		}
 	}
 }
 
-var noProxyEntry = matching(`^[A-Za-z0-9.*:/_-]{1,253}$`, invalidText, "is neither a name, a domain, an address nor a network.", "Write it like \".example.com\" or \"10.0.0.0/8\".")
+var noProxyEntry = schema.Matching(`^[A-Za-z0-9.*:/_-]{1,253}$`, problem.InvalidText, "is neither a name, a domain, an address nor a network.", "Write it like \".example.com\" or \"10.0.0.0/8\".")
 
-var registryUser = matching(`^[A-Za-z0-9$+_.@|-]{1,128}$`, invalidUser, "is not a user name of a registry.", "")
+var registryUser = schema.Matching(`^[A-Za-z0-9$+_.@|-]{1,128}$`, problem.InvalidUser, "is not a user name of a registry.", "")
 
 var registryForm = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]*[a-z0-9])?(:[0-9]{1,5})?$`)
 
 // registryName accepts the registry part of an image reference.
-func registryName(s string) *problem {
+func registryName(s string) *problem.Problem {
 	host, port, ported := strings.Cut(s, ":")
-	if registryForm.MatchString(s) && addressOrName(host) == nil && (!ported || isPort(port)) {
+	if registryForm.MatchString(s) && schema.AddressOrName(host) == nil && (!ported || schema.IsPort(port)) {
 		return nil
 	}
-	f := problemf(invalidText, "%s is not a registry: expected HOST or HOST:PORT, as in image references.", quote(s))
+	f := problem.InvalidText.New("%s is not a registry: expected HOST or HOST:PORT, as in image references.", problem.Quote(s))
 	if _, rest, ok := strings.Cut(s, "://"); ok && registryForm.MatchString(strings.TrimRight(rest, "/")) {
-		f.advise("Write %q.", strings.TrimRight(rest, "/"))
+		f.Advise("Write %q.", strings.TrimRight(rest, "/"))
 	}
 	return f
 }

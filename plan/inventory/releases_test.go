@@ -8,30 +8,32 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/upstream"
 )
 
 // `make minor` generates the flag lists for a new Kubernetes minor version. TestReleasesAreComplete
 // reports what must still be added by hand to support that version.
 func TestReleasesAreComplete(t *testing.T) {
-	lists, _ := fs.Glob(flagLists, "flags/kubelet-*.txt")
+	lists, _ := fs.Glob(upstream.FlagLists, "flags/kubelet-*.txt")
 	for _, list := range lists {
 		if minor := strings.TrimSuffix(strings.TrimPrefix(path.Base(list), "kubelet-"), ".txt"); !slices.Contains(SupportedMinors(), minor) {
 			t.Errorf("add a row for %s to releases(); docs/contributing/extending.md lists the other steps", minor)
 		}
 	}
-	for _, r := range releases() {
-		for _, program := range []string{apiServerProgram, controllerManagerProgram, schedulerProgram, kubeletProgram, gateList} {
-			if known(program, r.patch) == nil {
-				t.Errorf("no list for %s %s: make minor KUBERNETES=%s ETCD=%s", program, r.minor, r.patch, r.etcd)
+	for _, r := range upstream.Releases() {
+		for _, program := range []string{upstream.APIServerProgram, upstream.ControllerManagerProgram, upstream.SchedulerProgram, upstream.KubeletProgram, upstream.GateList} {
+			if upstream.Flags(program, r.Patch) == nil {
+				t.Errorf("no list for %s %s: make minor KUBERNETES=%s ETCD=%s", program, r.Minor, r.Patch, r.Etcd)
 			}
 		}
-		if _, err := time.Parse(time.DateOnly, r.endOfLife); err != nil || MinorOf(r.patch) != r.minor || !IsVersion(r.pause) ||
-			etcdFits(r.etcd, r.patch) != nil || CompareVersions(r.containerd, r.containerdMin) < 0 {
-			t.Errorf("the row of %s is incomplete or inconsistent: %+v", r.minor, r)
+		if _, err := time.Parse(time.DateOnly, r.EndOfLife); err != nil || MinorOf(r.Patch) != r.Minor || !IsVersion(r.Pause) ||
+			upstream.EtcdFits(r.Etcd, r.Patch) != nil || CompareVersions(r.Containerd, r.ContainerdMin) < 0 {
+			t.Errorf("the row of %s is incomplete or inconsistent: %+v", r.Minor, r)
 		}
 	}
-	if newest := releases()[0]; known(etcdProgram, newest.etcd) == nil || EtcdBefore(MinorOf(newest.etcd)) == "" {
-		t.Errorf("etcd %s needs a list of flags (make minor) and an entry in EtcdBefore", newest.etcd)
+	if newest := upstream.Releases()[0]; upstream.Flags(upstream.EtcdProgram, newest.Etcd) == nil || EtcdBefore(MinorOf(newest.Etcd)) == "" {
+		t.Errorf("etcd %s needs a list of flags (make minor) and an entry in EtcdBefore", newest.Etcd)
 	}
 }
 
@@ -50,7 +52,9 @@ func withVersion(version, more string) string {
 }
 
 func TestVersionDiagnostics(t *testing.T) {
-	ahead := func(n int) string { return fmt.Sprintf("1.%d.0", versionNumbers(releases()[0].patch)[1]+n) }
+	ahead := func(n int) string {
+		return fmt.Sprintf("1.%d.0", upstream.VersionNumbers(upstream.Releases()[0].Patch)[1]+n)
+	}
 	for _, tc := range []struct {
 		version, more, today, want string
 		refused                    bool

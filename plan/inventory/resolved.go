@@ -1,13 +1,19 @@
 package inventory
 
 import (
+	"encoding/json"
+	"fmt"
 	"maps"
 	"reflect"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/hashicorp/hcl/v2/hclwrite"
 	"github.com/zclconf/go-cty/cty"
+	ctyjson "github.com/zclconf/go-cty/cty/json"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // Resolved returns the inventory as HCL in canonical form. That form has no variables, locals, host
@@ -18,16 +24,16 @@ import (
 // holds no secrets.
 func Resolved(inv *Inventory) []byte {
 	file := hclwrite.NewEmptyFile()
-	root := schema()
+	root := topLevel()
 	first := true
-	for _, b := range root.blocks {
-		if b.apart {
+	for _, b := range root.Blocks {
+		if b.Apart {
 			continue
 		}
-		for _, target := range b.written(inv) {
+		for _, target := range b.Written(inv) {
 			// Omit an empty block, unless it has a label.
 			scratch := writeBlock(hclwrite.NewEmptyFile().Body(), b, target)
-			if b.label == nil && len(scratch.Attributes())+len(scratch.Blocks()) == 0 {
+			if b.Label == nil && len(scratch.Attributes())+len(scratch.Blocks()) == 0 {
 				continue
 			}
 			separate(file.Body(), &first)
@@ -49,29 +55,29 @@ func separate(body *hclwrite.Body, first *bool) {
 }
 
 // writeBlock writes a block with every attribute that has a value.
-func writeBlock(outer *hclwrite.Body, b *block, target any) *hclwrite.Body {
+func writeBlock(outer *hclwrite.Body, b *schema.Block, target any) *hclwrite.Body {
 	var labels []string
-	if b.label != nil {
-		labels = []string{*b.labelOf(target)}
+	if b.Label != nil {
+		labels = []string{*b.LabelOf(target)}
 	}
-	body := outer.AppendNewBlock(b.name, labels).Body()
-	for _, a := range b.attrs {
-		if a.alias || a.meta || a.refusal != nil || !b.has(a, target) {
+	body := outer.AppendNewBlock(b.Name, labels).Body()
+	for _, a := range b.Attrs {
+		if a.Alias || a.Meta || a.Refusal != nil || !b.Has(a, target) {
 			continue
 		}
-		v := valueOf(a.at(target))
-		if a.fallback == "" && a.computed == "" && v == cty.False {
+		v := valueOf(a.At(target))
+		if a.Fallback == "" && a.Computed == "" && v == cty.False {
 			continue // omit false for an attribute without a default, because false means unset
 		}
 		if v != cty.NilVal && !isEmpty(v) {
-			body.SetAttributeRaw(a.name, valueTokens(v))
+			body.SetAttributeRaw(a.Name, valueTokens(v))
 		}
 	}
-	for _, n := range b.blocks {
-		if n.name == "ssh" || n.overrides != nil {
+	for _, n := range b.Blocks {
+		if n.Name == "ssh" || n.Overrides != nil {
 			continue // writeHost writes these blocks, with only the values that differ from the top level
 		}
-		for _, inner := range n.written(target) {
+		for _, inner := range n.Written(target) {
 			if len(body.Attributes())+len(body.Blocks()) > 0 {
 				body.AppendNewline()
 			}
@@ -93,7 +99,7 @@ func writeHost(outer *hclwrite.Body, host Host, inv *Inventory) {
 		// Without the empty list, loading would restore the default taint.
 		body.SetAttributeRaw("taints", valueTokens(cty.ListValEmpty(cty.String)))
 	}
-	kubelet, runtime, ssh := writeOverrides(b.nested("kubelet"), host.Kubelet, &inv.Kubelet), writeOverrides(b.nested("runtime"), host.Runtime, &inv.Runtime), writeOverrides(b.nested("ssh"), &host.SSH, &inv.SSH)
+	kubelet, runtime, ssh := writeOverrides(b.Nested("kubelet"), host.Kubelet, &inv.Kubelet), writeOverrides(b.Nested("runtime"), host.Runtime, &inv.Runtime), writeOverrides(b.Nested("ssh"), &host.SSH, &inv.SSH)
 	writeSources(runtime.Body(), host.Runtime, &inv.Runtime)
 	if !sameBastion(host.SSH.Bastion, inv.SSH.Bastion) {
 		writeBastion(ssh.Body(), host.SSH)
@@ -134,11 +140,11 @@ func sameBastion(a, b *Bastion) bool {
 
 // writeOverrides writes the attributes of a host's block whose values differ from the top-level
 // block.
-func writeOverrides(b *block, mine, common any) *hclwrite.Block {
-	written := hclwrite.NewBlock(b.name, nil)
-	for _, a := range b.attrs {
-		said, wide := a.at(mine), a.at(common)
-		if a.refusal != nil || a.alias || reflect.DeepEqual(said, wide) {
+func writeOverrides(b *schema.Block, mine, common any) *hclwrite.Block {
+	written := hclwrite.NewBlock(b.Name, nil)
+	for _, a := range b.Attrs {
+		said, wide := a.At(mine), a.At(common)
+		if a.Refusal != nil || a.Alias || reflect.DeepEqual(said, wide) {
 			continue
 		}
 		switch wide := wide.(type) {
@@ -150,7 +156,7 @@ func writeOverrides(b *block, mine, common any) *hclwrite.Block {
 			said = &rest
 		}
 		if v := valueOf(said); v != cty.NilVal && !v.RawEquals(cty.EmptyObjectVal) {
-			written.Body().SetAttributeRaw(a.name, valueTokens(v))
+			written.Body().SetAttributeRaw(a.Name, valueTokens(v))
 		}
 	}
 	return written
@@ -203,4 +209,42 @@ func valueTokens(v cty.Value) hclwrite.Tokens {
 		}
 		return hclwrite.TokensForTuple(items)
 	}
+}
+
+// valueOf converts a field back to its HCL value. It returns cty.NilVal for an unset field.
+func valueOf(field any) cty.Value {
+	v := reflect.ValueOf(field).Elem()
+	switch {
+	case v.Kind() == reflect.Bool:
+		return cty.BoolVal(v.Bool())
+	case v.Kind() == reflect.Slice && v.Len() == 0:
+		return cty.EmptyTupleVal
+	case v.Kind() == reflect.Map && v.Len() == 0:
+		return cty.EmptyObjectVal
+	case v.IsZero():
+		return cty.NilVal
+	}
+	switch field := field.(type) {
+	case *time.Duration:
+		return cty.StringVal(schema.DurationText(*field))
+	case *uint32:
+		return cty.StringVal(fmt.Sprintf("%04o", *field))
+	case *[]Taint:
+		var texts []cty.Value
+		for _, t := range *field {
+			texts = append(texts, cty.StringVal(t.String()))
+		}
+		return cty.TupleVal(texts)
+	case fmt.Stringer:
+		return cty.StringVal(field.String())
+	}
+	text, err := json.Marshal(v.Interface())
+	var value ctyjson.SimpleJSONValue
+	if err == nil {
+		err = value.UnmarshalJSON(text)
+	}
+	if err != nil {
+		panic(fmt.Sprintf("inventory: %T: %v", field, err))
+	}
+	return value.Value
 }

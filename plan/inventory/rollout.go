@@ -4,6 +4,9 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // Rollout is the `rollout` block, which configures rolling updates.
@@ -39,39 +42,39 @@ func (b Batch) String() string {
 	return strconv.Itoa(b.Percent) + "%"
 }
 
-func rolloutBlock() *block {
-	return &block{
-		name: "rollout",
-		doc:  "Rolling updates of a running cluster. Control-plane nodes are always updated one at a time.",
-		example: `rollout {
+func rolloutBlock() *schema.Block {
+	return &schema.Block{
+		Name: "rollout",
+		Doc:  "Rolling updates of a running cluster. Control-plane nodes are always updated one at a time.",
+		Example: `rollout {
   workers = "20%"
 }`,
-		attrs: []attr{
-			{name: "workers", kind: batch(), fallback: `"10%"`,
-				doc:     "The number or percentage of workers to update at a time, after the first worker has passed its health check.",
-				example: `"5"`},
-			{name: "drain", kind: boolean(), fallback: `true`,
-				doc:     "Whether to drain a node before `kinstall reboot` or a minor upgrade of its kubelet. Set `false` if PodDisruptionBudgets forbid draining any node, as with some storage systems. Pods then stay on the node.",
-				example: `false`},
-			{name: "drain_timeout", kind: duration(time.Second), fallback: `"5m"`,
-				doc:     "How long to wait for a node to drain. This includes waiting for PodDisruptionBudgets to allow evictions, and for the pods to terminate. After the timeout, kinstall cancels the drain and restores the node's previous state.",
-				example: `"15m"`},
+		Attrs: []schema.Attr{
+			{Name: "workers", Kind: batch(), Fallback: `"10%"`,
+				Doc:     "The number or percentage of workers to update at a time, after the first worker has passed its health check.",
+				Example: `"5"`},
+			{Name: "drain", Kind: schema.Boolean(), Fallback: `true`,
+				Doc:     "Whether to drain a node before `kinstall reboot` or a minor upgrade of its kubelet. Set `false` if PodDisruptionBudgets forbid draining any node, as with some storage systems. Pods then stay on the node.",
+				Example: `false`},
+			{Name: "drain_timeout", Kind: schema.Duration(time.Second), Fallback: `"5m"`,
+				Doc:     "How long to wait for a node to drain. This includes waiting for PodDisruptionBudgets to allow evictions, and for the pods to terminate. After the timeout, kinstall cancels the drain and restores the node's previous state.",
+				Example: `"15m"`},
 		},
 	}
 }
 
 // batch returns the attribute type for a number or a percentage of hosts, such as "3" or "10%".
-func batch() kind {
-	return written("batch", func(_ env, s string) (Batch, *problem) {
+func batch() schema.Kind {
+	return schema.Parsed("batch", func(_ schema.Env, s string) (Batch, *problem.Problem) {
 		digits, percent := strings.CutSuffix(s, "%")
 		n, err := strconv.ParseUint(digits, 10, 16)
 		switch {
 		case err != nil || n == 0:
-			f := problemf(invalidBatch, "%s is neither a number nor a percentage of hosts.", quote(s))
-			f.advise("Write \"3\" for three hosts at a time, or \"10%%\" for a tenth of them.")
+			f := problem.InvalidBatch.New("%s is neither a number nor a percentage of hosts.", problem.Quote(s))
+			f.Advise("Write \"3\" for three hosts at a time, or \"10%%\" for a tenth of them.")
 			return Batch{}, f
 		case percent && n > 100:
-			return Batch{}, problemf(invalidBatch, "%s is more than all hosts.", quote(s))
+			return Batch{}, problem.InvalidBatch.New("%s is more than all hosts.", problem.Quote(s))
 		case percent:
 			return Batch{Percent: int(n)}, nil
 		}

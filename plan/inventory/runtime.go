@@ -6,6 +6,10 @@ import (
 	"slices"
 
 	"github.com/hashicorp/hcl/v2"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
+	"github.com/kinstall/kinstall/plan/inventory/internal/upstream"
 )
 
 // The kinds of runtimes.
@@ -51,14 +55,14 @@ type Runtime struct {
 	LiveRestore bool
 }
 
-func runtimeBlock() *block {
+func runtimeBlock() *schema.Block {
 	containerd, docker := []string{RuntimeContainerd}, []string{RuntimeDocker}
-	return &block{
-		name: "runtime",
-		doc:  "The container runtime of nodes and of hosts with the role `container`. The default is containerd. Pools and hosts can override settings, registries and the proxy.",
-		label: &label{name: "KIND", doc: "`containerd`: containerd from its upstream releases. `docker`: Docker Engine from the distribution's package or an upstream release; kubelets connect to it through cri-dockerd. See [Runtimes](../guides/runtimes.md).",
-			kind: choice(RuntimeKinds()...)},
-		example: `runtime "containerd" {
+	return &schema.Block{
+		Name: "runtime",
+		Doc:  "The container runtime of nodes and of hosts with the role `container`. The default is containerd. Pools and hosts can override settings, registries and the proxy.",
+		Label: &schema.Label{Name: "KIND", Doc: "`containerd`: containerd from its upstream releases. `docker`: Docker Engine from the distribution's package or an upstream release; kubelets connect to it through cri-dockerd. See [Runtimes](../guides/runtimes.md).",
+			Kind: schema.Choice(RuntimeKinds()...)},
+		Example: `runtime "containerd" {
   version = "2.3.9"
   settings = {
     plugins = {
@@ -74,64 +78,64 @@ func runtimeBlock() *block {
     mirrors = ["https://mirror.example.com"]
   }
 }`,
-		attrs: []attr{
-			{name: "version", clusterWide: true, kind: text("version", atLeast("containerd", "2.0.0", "Older versions use another configuration format.")),
-				labels: containerd, computed: "the [default for the Kubernetes version](inventory.md#versions)", example: `"2.3.9"`,
-				doc: "containerd's version, without a leading v."},
-			{name: "runc_version", clusterWide: true, kind: text("version", atLeast("runc", "1.1.0", "")), labels: containerd, fallback: quoted(defaultRunc),
-				doc: "runc's version, without a leading v."},
-			{name: "version", clusterWide: true, kind: text("version", dockerVersion), labels: docker, computed: "the distribution's package",
-				doc:     "Docker Engine version, without a leading v. If you set it, kinstall installs the upstream static binaries instead of a package. Docker publishes no checksums for them, so pin `docker` in artifacts.sha256 or use a mirror.",
-				example: `"28.5.1"`},
-			{name: "package", clusterWide: true, kind: text("package", packageName), labels: docker, computed: "`\"docker.io\"`, unless version is set",
-				doc:     "The package that provides Docker Engine and docker.service. For a third-party package such as `docker-ce`, configure its repository on the hosts first.",
-				example: `"docker.io"`},
-			{name: "cri_dockerd_version", clusterWide: true, kind: text("version", atLeast("cri-dockerd", "0.3.0", "")), labels: docker, fallback: quoted(defaultCRIDockerd),
-				doc: "Version of cri-dockerd, without a leading v. cri-dockerd connects kubelets to Docker."},
-			{name: "cni_version", clusterWide: true, kind: text("version", atLeast("CNI plugins", "1.0.0", "")), fallback: quoted(defaultCNI),
-				doc: "Version of the CNI plugins, without a leading v."},
-			{name: "sandbox_image", clusterWide: true, kind: text("image", imageReference), computed: "the [default for the Kubernetes version](inventory.md#versions)", example: `"registry.k8s.io/pause:3.10.2"`,
-				doc: "The pause image, which runs as the sandbox container of every pod."},
-			{name: "cgroup_driver", kind: choice(CgroupSystemd, CgroupFS), computed: "kubelet.settings.cgroupDriver, otherwise `\"systemd\"`",
-				doc:     "The cgroup driver of both the runtime and the kubelet.",
-				example: quoted(CgroupFS)},
-			{name: "log_max_size", kind: text("size", logSize), labels: docker, fallback: `"10m"`,
-				doc:     "Size at which a container's log file is rotated: a number with k, m or g. A change applies only to new containers.",
-				example: `"50m"`},
-			{name: "log_max_file", kind: number(1, 1000), labels: docker, fallback: "3",
-				doc:     "Maximum number of log files per container.",
-				example: `5`},
-			{name: "live_restore", kind: boolean(), labels: docker, fallback: "true",
-				doc:     "Keeps containers running while dockerd restarts. Docker Swarm requires `false`.",
-				example: `false`},
-			{name: "settings", kind: settings("runtime's settings", anySettings),
-				doc:     "Merged into containerd's generated config.toml (write TOML tables as objects) or Docker's generated daemon.json.",
-				example: `{ debug = { level = "debug" } }`},
+		Attrs: []schema.Attr{
+			{Name: "version", ClusterWide: true, Kind: schema.Text("version", upstream.AtLeast("containerd", "2.0.0", "Older versions use another configuration format.")),
+				Labels: containerd, Computed: "the [default for the Kubernetes version](inventory.md#versions)", Example: `"2.3.9"`,
+				Doc: "containerd's version, without a leading v."},
+			{Name: "runc_version", ClusterWide: true, Kind: schema.Text("version", upstream.AtLeast("runc", "1.1.0", "")), Labels: containerd, Fallback: schema.Quoted(upstream.DefaultRunc),
+				Doc: "runc's version, without a leading v."},
+			{Name: "version", ClusterWide: true, Kind: schema.Text("version", dockerVersion), Labels: docker, Computed: "the distribution's package",
+				Doc:     "Docker Engine version, without a leading v. If you set it, kinstall installs the upstream static binaries instead of a package. Docker publishes no checksums for them, so pin `docker` in artifacts.sha256 or use a mirror.",
+				Example: `"28.5.1"`},
+			{Name: "package", ClusterWide: true, Kind: schema.Text("package", schema.PackageName), Labels: docker, Computed: "`\"docker.io\"`, unless version is set",
+				Doc:     "The package that provides Docker Engine and docker.service. For a third-party package such as `docker-ce`, configure its repository on the hosts first.",
+				Example: `"docker.io"`},
+			{Name: "cri_dockerd_version", ClusterWide: true, Kind: schema.Text("version", upstream.AtLeast("cri-dockerd", "0.3.0", "")), Labels: docker, Fallback: schema.Quoted(upstream.DefaultCRIDockerd),
+				Doc: "Version of cri-dockerd, without a leading v. cri-dockerd connects kubelets to Docker."},
+			{Name: "cni_version", ClusterWide: true, Kind: schema.Text("version", upstream.AtLeast("CNI plugins", "1.0.0", "")), Fallback: schema.Quoted(upstream.DefaultCNI),
+				Doc: "Version of the CNI plugins, without a leading v."},
+			{Name: "sandbox_image", ClusterWide: true, Kind: schema.Text("image", schema.ImageReference), Computed: "the [default for the Kubernetes version](inventory.md#versions)", Example: `"registry.k8s.io/pause:3.10.2"`,
+				Doc: "The pause image, which runs as the sandbox container of every pod."},
+			{Name: "cgroup_driver", Kind: schema.Choice(CgroupSystemd, CgroupFS), Computed: "kubelet.settings.cgroupDriver, otherwise `\"systemd\"`",
+				Doc:     "The cgroup driver of both the runtime and the kubelet.",
+				Example: schema.Quoted(CgroupFS)},
+			{Name: "log_max_size", Kind: schema.Text("size", logSize), Labels: docker, Fallback: `"10m"`,
+				Doc:     "Size at which a container's log file is rotated: a number with k, m or g. A change applies only to new containers.",
+				Example: `"50m"`},
+			{Name: "log_max_file", Kind: schema.Number(1, 1000), Labels: docker, Fallback: "3",
+				Doc:     "Maximum number of log files per container.",
+				Example: `5`},
+			{Name: "live_restore", Kind: schema.Boolean(), Labels: docker, Fallback: "true",
+				Doc:     "Keeps containers running while dockerd restarts. Docker Swarm requires `false`.",
+				Example: `false`},
+			{Name: "settings", Kind: schema.Settings("runtime's settings", schema.AnySettings),
+				Doc:     "Merged into containerd's generated config.toml (write TOML tables as objects) or Docker's generated daemon.json.",
+				Example: `{ debug = { level = "debug" } }`},
 		},
-		blocks: []*block{proxyBlock(), registryBlock()},
+		Blocks: []*schema.Block{proxyBlock(), registryBlock()},
 	}
 }
 
 func (d *decoder) completeRuntime(inv *Inventory) {
 	rt := &inv.Runtime
 	rt.CgroupDriver = d.cgroupDriver(&inv.Kubelet, rt)
-	defaults := defaultsFor(inv.Cluster.Version, d.locked)
-	rt.SandboxImage = cmp.Or(rt.SandboxImage, "registry.k8s.io/pause:"+defaults.pause)
+	defaults := upstream.DefaultsFor(inv.Cluster.Version, d.locked)
+	rt.SandboxImage = cmp.Or(rt.SandboxImage, "registry.k8s.io/pause:"+defaults.Pause)
 	if rt.Kind == RuntimeContainerd {
-		rt.Version = cmp.Or(rt.Version, defaults.containerd)
+		rt.Version = cmp.Or(rt.Version, defaults.Containerd)
 	}
-	if rt.Kind == RuntimeDocker && !d.isSet(&rt.Version) && !d.isSet(&rt.Package) {
+	if rt.Kind == RuntimeDocker && !d.IsSet(&rt.Version) && !d.IsSet(&rt.Package) {
 		rt.Package = "docker.io"
 	}
-	if rt.Kind == RuntimeDocker && !d.isSet(&rt.CRIDockerdVersion) && d.locked.pins("Mirantis/cri-dockerd", MinorOf(previousCRIDockerd)) {
-		rt.CRIDockerdVersion = previousCRIDockerd
+	if rt.Kind == RuntimeDocker && !d.IsSet(&rt.CRIDockerdVersion) && d.locked.Pins("Mirantis/cri-dockerd", MinorOf(upstream.PreviousCRIDockerd)) {
+		rt.CRIDockerdVersion = upstream.PreviousCRIDockerd
 	}
 }
 
 // cgroupDriver returns runtime.cgroup_driver if it is set, otherwise the kubelet's cgroupDriver
 // setting, otherwise systemd.
 func (d *decoder) cgroupDriver(k *Kubelet, rt *Runtime) string {
-	if driver := &rt.CgroupDriver; d.isSet(driver) || !d.good(driver, &k.Settings) {
+	if driver := &rt.CgroupDriver; d.IsSet(driver) || !d.Good(driver, &k.Settings) {
 		return *driver
 	}
 	if said, ok := k.Settings["cgroupDriver"].(string); ok {
@@ -140,21 +144,21 @@ func (d *decoder) cgroupDriver(k *Kubelet, rt *Runtime) string {
 	return CgroupSystemd
 }
 
-// The method runtime checks that the chosen runtime supports its settings, cgroup driver and
+// runtime checks that the chosen runtime supports its settings, cgroup driver and
 // registries.
 func (r *rules) runtime() {
 	rt := &r.inv.Runtime
-	if !r.good(&rt.Kind) {
+	if !r.Good(&rt.Kind) {
 		return
 	}
-	if rt.Kind == RuntimeDocker && r.isSet(&rt.Version) && r.isSet(&rt.Package) && r.good(&rt.Version, &rt.Package) {
-		r.report(conflictingAttributes.at(r.subject(&rt.Package, rt), "Docker can come from the package %q or from the release version at %s, but not from both.", rt.Package, r.place(&rt.Version)).
-			advise("Keep one of the two."))
+	if rt.Kind == RuntimeDocker && r.IsSet(&rt.Version) && r.IsSet(&rt.Package) && r.Good(&rt.Version, &rt.Package) {
+		r.Report(problem.ConflictingAttributes.At(r.Subject(&rt.Package, rt), "Docker can come from the package %q or from the release version at %s, but not from both.", rt.Package, r.Place(&rt.Version)).
+			Advise("Keep one of the two."))
 	}
-	if rt.Kind == RuntimeDocker && r.isSet(&rt.Version) && r.good(&rt.Version, &rt.CRIDockerdVersion) && slices.ContainsFunc(r.hosts, (*hostDecl).IsNode) &&
+	if rt.Kind == RuntimeDocker && r.IsSet(&rt.Version) && r.Good(&rt.Version, &rt.CRIDockerdVersion) && slices.ContainsFunc(r.hosts, (*hostDecl).IsNode) &&
 		CompareVersions(rt.Version, rt.DockerNeeded()) < 0 {
-		r.report(unsupportedVersion.at(r.subject(&rt.Version, rt), "cri-dockerd %s%s, which connects kubelets to Docker, needs Docker Engine %s or newer.", rt.CRIDockerdVersion, r.elsewhere(&rt.CRIDockerdVersion), rt.DockerNeeded()).
-			advise("Choose Docker Engine %s or newer.", rt.DockerNeeded()))
+		r.Report(problem.UnsupportedVersion.At(r.Subject(&rt.Version, rt), "cri-dockerd %s%s, which connects kubelets to Docker, needs Docker Engine %s or newer.", rt.CRIDockerdVersion, r.Elsewhere(&rt.CRIDockerdVersion), rt.DockerNeeded()).
+			Advise("Choose Docker Engine %s or newer.", rt.DockerNeeded()))
 	}
 	r.dockerStreaming()
 	r.dockerLogDriver()
@@ -174,7 +178,7 @@ func (r *rules) runtime() {
 func (r *rules) runtimesSaid() []*Runtime {
 	all := []*Runtime{&r.inv.Runtime}
 	said := func(rt *Runtime) {
-		if _, written := r.headers[rt]; written {
+		if _, written := r.Headers[rt]; written {
 			all = append(all, rt)
 		}
 	}
@@ -189,11 +193,11 @@ func (r *rules) runtimesSaid() []*Runtime {
 
 // runtimeSettings checks the settings of one runtime block.
 func (r *rules) runtimeSettings(rt *Runtime) {
-	if !r.good(&rt.Settings) {
+	if !r.Good(&rt.Settings) {
 		return
 	}
 	for _, f := range checkRuntime(r.inv.Runtime.Kind, rt.Settings) {
-		r.report(f.at(r.subject(&rt.Settings, rt, f.path...)).from(r.src[&rt.Settings]))
+		r.Report(f.At(r.Subject(&rt.Settings, rt, f.Path...)).From(r.Src[&rt.Settings]))
 	}
 	r.separateDirectories(rt)
 }
@@ -201,19 +205,19 @@ func (r *rules) runtimeSettings(rt *Runtime) {
 // checkRuntime validates runtime.settings for the given runtime. It rejects the settings that
 // kinstall manages, and an invalid data directory. It can't check other settings, because no Go
 // types are available that describe the runtimes' configuration files.
-func checkRuntime(kind string, m map[string]any) []*problem {
-	table, directory := ownedContainerdSettings(), "root"
+func checkRuntime(kind string, m map[string]any) []*problem.Problem {
+	table, directory := upstream.OwnedContainerdSettings(), "root"
 	if kind == RuntimeDocker {
-		table, directory = ownedDockerSettings(), "data-root"
+		table, directory = upstream.OwnedDockerSettings(), "data-root"
 	}
-	problems := ownedProblems(m, table)
+	problems := upstream.OwnedProblems(m, table)
 	if found, ok := m[directory]; ok {
-		f := problemf(invalidSetting, "%s is not the path of a directory.", quote(fmt.Sprint(found)))
+		f := problem.InvalidSetting.New("%s is not the path of a directory.", problem.Quote(fmt.Sprint(found)))
 		if s, ok := found.(string); ok {
-			f = dataDirectory(kind)(s)
+			f = schema.DataDirectory(kind)(s)
 		}
 		if f != nil {
-			f.path = []any{directory}
+			f.Path = []any{directory}
 			problems = append(problems, f)
 		}
 	}
@@ -223,14 +227,14 @@ func checkRuntime(kind string, m map[string]any) []*problem {
 // separateDirectories checks that the data directories of etcd and the runtime don't overlap.
 func (r *rules) separateDirectories(rt *Runtime) {
 	etcd := &r.inv.Etcd
-	if !r.good(&etcd.DataDir) {
+	if !r.Good(&etcd.DataDir) {
 		return
 	}
 	for _, key := range []string{"root", "data-root"} {
 		dir, ok := rt.Settings[key].(string)
-		if ok && (inTree(dir, etcd.DataDir) || inTree(etcd.DataDir, dir)) {
-			r.report(invalidPath.at(r.subject(&rt.Settings, rt, key), "The runtime's directory %s overlaps with etcd.data_dir %s%s.", quote(dir), quote(etcd.DataDir), r.elsewhere(&etcd.DataDir)).
-				advise("Use two directories, neither inside the other."))
+		if ok && (schema.InTree(dir, etcd.DataDir) || schema.InTree(etcd.DataDir, dir)) {
+			r.Report(problem.InvalidPath.At(r.Subject(&rt.Settings, rt, key), "The runtime's directory %s overlaps with etcd.data_dir %s%s.", problem.Quote(dir), problem.Quote(etcd.DataDir), r.Elsewhere(&etcd.DataDir)).
+				Advise("Use two directories, neither inside the other."))
 		}
 	}
 }
@@ -239,10 +243,10 @@ func (r *rules) separateDirectories(rt *Runtime) {
 // cluster's runtime does not have, such as a Docker attribute in a containerd cluster.
 func (r *rules) foreignToRuntime(said *Runtime) {
 	b, kind := runtimeBlock(), r.inv.Runtime.Kind
-	for _, a := range b.attrs {
-		if ptr := a.at(said); r.isSet(ptr) && !b.has(a, &r.inv.Runtime) && !a.clusterWide {
-			r.report(foreignAttribute.at(r.subject(ptr, said), "%s is for %s %s, not for %q%s.", a.name, b.name, enumerate(a.labels), kind, r.elsewhere(&r.inv.Runtime.Kind)).
-				advise("Remove it. All hosts use the same kind of runtime.").from(r.src[ptr]))
+	for _, a := range b.Attrs {
+		if ptr := a.At(said); r.IsSet(ptr) && !b.Has(a, &r.inv.Runtime) && !a.ClusterWide {
+			r.Report(problem.ForeignAttribute.At(r.Subject(ptr, said), "%s is for %s %s, not for %q%s.", a.Name, b.Name, schema.Enumerate(a.Labels), kind, r.Elsewhere(&r.inv.Runtime.Kind)).
+				Advise("Remove it. All hosts use the same kind of runtime.").From(r.Src[ptr]))
 		}
 	}
 }
@@ -254,17 +258,17 @@ func (r *rules) oneCgroupDriver() {
 	reported := map[places]bool{}
 	check := func(k *Kubelet, rt *Runtime, said ...*Kubelet) {
 		driver, ok := k.Settings["cgroupDriver"].(string)
-		if !ok || !r.isSet(&rt.CgroupDriver) || !r.good(&rt.CgroupDriver, &k.Settings) || driver == rt.CgroupDriver {
+		if !ok || !r.IsSet(&rt.CgroupDriver) || !r.Good(&rt.CgroupDriver, &k.Settings) || driver == rt.CgroupDriver {
 			return
 		}
 		from := &r.inv.Kubelet
 		if i := slices.IndexFunc(said, func(k *Kubelet) bool { return k.Settings["cgroupDriver"] != nil }); i >= 0 {
 			from = said[i]
 		}
-		at := r.subject(&from.Settings, from, "cgroupDriver")
-		if where := (places{*at, r.src[&rt.CgroupDriver].rng}); !reported[where] {
+		at := r.Subject(&from.Settings, from, "cgroupDriver")
+		if where := (places{*at, r.Src[&rt.CgroupDriver].Range}); !reported[where] {
 			reported[where] = true
-			r.report(cgroupDrivers.at(at, "The kubelet would use the cgroup driver %q, but the runtime would use %q%s.", driver, rt.CgroupDriver, r.elsewhere(&rt.CgroupDriver)))
+			r.Report(problem.CgroupDrivers.At(at, "The kubelet would use the cgroup driver %q, but the runtime would use %q%s.", driver, rt.CgroupDriver, r.Elsewhere(&rt.CgroupDriver)))
 		}
 	}
 	check(&r.inv.Kubelet, &r.inv.Runtime)
@@ -278,12 +282,12 @@ func (r *rules) oneCgroupDriver() {
 }
 
 // dockerVersion accepts Docker Engine 20.10 and newer. Older versions don't support cgroups v2.
-func dockerVersion(s string) *problem {
-	if f := versionText(s); f != nil {
+func dockerVersion(s string) *problem.Problem {
+	if f := upstream.VersionText(s); f != nil {
 		return f
 	}
 	if CompareVersions(s, "20.10.0") < 0 {
-		return problemf(unsupportedVersion, "Docker Engine %s is not supported: expected 20.10.0 or newer.", s)
+		return problem.UnsupportedVersion.New("Docker Engine %s is not supported: expected 20.10.0 or newer.", s)
 	}
 	return nil
 }
@@ -301,4 +305,4 @@ func (r Runtime) DockerNeeded() string {
 	return "20.10.0"
 }
 
-var logSize = matching(`^[1-9][0-9]{0,5}[kmg]$`, invalidText, "is not a size: expected a whole number with k, m or g.", "Write it like \"10m\".")
+var logSize = schema.Matching(`^[1-9][0-9]{0,5}[kmg]$`, problem.InvalidText, "is not a size: expected a whole number with k, m or g.", "Write it like \"10m\".")

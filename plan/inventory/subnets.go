@@ -4,7 +4,10 @@ import (
 	"fmt"
 	"net/netip"
 
+	"github.com/hashicorp/hcl/v2"
+
 	"github.com/kinstall/kinstall/internal/english"
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
 )
 
 // stack describes the network settings of one IP family, so that the same checks can validate IPv4
@@ -26,7 +29,7 @@ func (r *rules) stacks() []stack {
 		func(h *hostDecl) *netip.Addr { return &h.Address },
 		func(h *hostDecl) *netip.Prefix { return &h.PodSubnet },
 	}}
-	if !r.isSet(&c.PodCIDRv6) && !r.isSet(&c.ServiceCIDRv6) {
+	if !r.IsSet(&c.PodCIDRv6) && !r.IsSet(&c.ServiceCIDRv6) {
 		return stacks
 	}
 	return append(stacks, stack{
@@ -38,27 +41,27 @@ func (r *rules) stacks() []stack {
 
 // hasPods reports whether the pod network of an IP family is set and valid. hasServices does the
 // same for the service network.
-func (r *rules) hasPods(s stack) bool { return s.pods.IsValid() && r.good(s.pods) }
+func (r *rules) hasPods(s stack) bool { return s.pods.IsValid() && r.Good(s.pods) }
 
-func (r *rules) hasServices(s stack) bool { return s.services.IsValid() && r.good(s.services) }
+func (r *rules) hasServices(s stack) bool { return s.services.IsValid() && r.Good(s.services) }
 
-// The method families checks that host addresses, the pod network and the service network have the
+// families checks that host addresses, the pod network and the service network have the
 // same IP family. They must match because an API server advertises its host's address as a Service
 // endpoint, and because routes to pods use host addresses as next hops.
 func (r *rules) families() {
 	c := &r.inv.Cluster
-	if !r.good(&c.ServiceCIDR) {
+	if !r.Good(&c.ServiceCIDR) {
 		return
 	}
 	services := c.ServiceCIDR.Addr()
-	if r.good(&c.PodCIDR) && c.PodCIDR.Addr().Is4() != services.Is4() {
-		r.report(mixedFamilies.at(r.eitherOf(&c.PodCIDR, &c.ServiceCIDR), "pod_cidr %s is %s, service_cidr %s is %s.",
+	if r.Good(&c.PodCIDR) && c.PodCIDR.Addr().Is4() != services.Is4() {
+		r.Report(problem.MixedFamilies.At(r.eitherOf(&c.PodCIDR, &c.ServiceCIDR), "pod_cidr %s is %s, service_cidr %s is %s.",
 			c.PodCIDR, family(c.PodCIDR.Addr()), c.ServiceCIDR, family(services)))
 	}
 	for _, h := range r.hosts {
-		if r.good(&h.Address) && h.Address.Is4() != services.Is4() {
-			r.report(mixedFamilies.at(r.of(h, &h.Address), "%s has the %s address %s; service_cidr %s is %s.",
-				h.called(), family(h.Address), h.Address, c.ServiceCIDR, family(services)).from(r.src[&h.Address]))
+		if r.Good(&h.Address) && h.Address.Is4() != services.Is4() {
+			r.Report(problem.MixedFamilies.At(r.of(h, &h.Address), "%s has the %s address %s; service_cidr %s is %s.",
+				h.called(), family(h.Address), h.Address, c.ServiceCIDR, family(services)).From(r.Src[&h.Address]))
 		}
 	}
 }
@@ -74,11 +77,11 @@ func (r *rules) networkSizes() {
 		if r.hasServices(s) {
 			width := s.services.Addr().BitLen()
 			if free := width - s.services.Bits(); free < 4 || free > 20 {
-				r.report(networkSize.at(r.subject(s.services, c), "%s %s has a prefix of %d bits; expected %d to %d.",
-					s.serviceCIDR, s.services, s.services.Bits(), width-20, width-4).advise("Choose a prefix length from /%d to /%d.", width-20, width-4))
+				r.Report(problem.NetworkSize.At(r.Subject(s.services, c), "%s %s has a prefix of %d bits; expected %d to %d.",
+					s.serviceCIDR, s.services, s.services.Bits(), width-20, width-4).Advise("Choose a prefix length from /%d to /%d.", width-20, width-4))
 			}
 		}
-		if r.hasPods(s) && r.good(s.size) {
+		if r.hasPods(s) && r.Good(s.size) {
 			r.subnetSizes(s)
 		}
 	}
@@ -89,17 +92,17 @@ func (r *rules) subnetSizes(s stack) {
 	at := r.eitherOf(s.size, s.pods)
 	switch {
 	case size > width-2:
-		r.report(networkSize.at(at, "A /%d subnet is too small for pods; the prefix length can be at most %d.", size, width-2))
+		r.Report(problem.NetworkSize.At(at, "A /%d subnet is too small for pods; the prefix length can be at most %d.", size, width-2))
 	case size < bits:
-		r.report(networkSize.at(at, "A node's subnet (/%d) would be larger than %s %s.", size, s.podCIDR, s.pods))
+		r.Report(problem.NetworkSize.At(at, "A node's subnet (/%d) would be larger than %s %s.", size, s.podCIDR, s.pods))
 	case size > bits+16:
-		r.report(networkSize.at(at, "%s is %d, %d more than the prefix of %s %s; at most 16 more are allowed.", s.podSubnetSize, size, size-bits, s.podCIDR, s.pods).
-			advise("Choose %s from %d to %d, or a smaller %s.", s.podSubnetSize, bits, min(bits+16, width-2), s.podCIDR))
+		r.Report(problem.NetworkSize.At(at, "%s is %d, %d more than the prefix of %s %s; at most 16 more are allowed.", s.podSubnetSize, size, size-bits, s.podCIDR, s.pods).
+			Advise("Choose %s from %d to %d, or a smaller %s.", s.podSubnetSize, bits, min(bits+16, width-2), s.podCIDR))
 	default:
 		r.roomForNodes(s)
 		return
 	}
-	r.bad[s.size] = true
+	r.Bad[s.size] = true
 }
 
 func (r *rules) roomForNodes(s stack) {
@@ -113,35 +116,35 @@ func (r *rules) roomForNodes(s stack) {
 		}
 	}
 	if nodes > room {
-		r.report(podCIDRTooSmall.at(r.eitherOf(s.pods, s.size), "%s %s has %s of size /%d, but the inventory has %d nodes.",
-			s.podCIDR, s.pods, english.Count(room, "subnet"), *s.size, nodes).advise("Enlarge %s or raise %s.", s.podCIDR, s.podSubnetSize))
+		r.Report(problem.PodCIDRTooSmall.At(r.eitherOf(s.pods, s.size), "%s %s has %s of size /%d, but the inventory has %d nodes.",
+			s.podCIDR, s.pods, english.Count(room, "subnet"), *s.size, nodes).Advise("Enlarge %s or raise %s.", s.podCIDR, s.podSubnetSize))
 	}
 }
 
 func (r *rules) overlaps() {
-	c, podOverlap := &r.inv.Cluster, networkOverlap
+	c, podOverlap := &r.inv.Cluster, problem.NetworkOverlap
 	if r.inv.Network.Kind == NetworkExternal { // the defaults of Calico and Cilium overlap common networks
-		podOverlap = externalOverlap
+		podOverlap = problem.ExternalOverlap
 	}
 	for _, s := range r.stacks() {
 		pods, services := r.hasPods(s), r.hasServices(s)
 		if pods && services && s.pods.Overlaps(*s.services) {
 			name, at, otherName, other := s.serviceCIDR, s.services, s.podCIDR, s.pods
-			if !r.isSet(at) {
+			if !r.IsSet(at) {
 				name, at, otherName, other = otherName, other, name, at
 			}
-			r.report(podOverlap.at(r.subject(at, c), "%s %s overlaps with %s %s%s.", name, at, otherName, other, r.elsewhere(other)))
+			r.Report(podOverlap.At(r.Subject(at, c), "%s %s overlaps with %s %s%s.", name, at, otherName, other, r.Elsewhere(other)))
 		}
 		for _, h := range r.hosts {
 			address := s.address(h)
-			if !r.good(address) {
+			if !r.Good(address) {
 				continue
 			}
 			if pods && s.pods.Contains(*address) {
-				r.report(podOverlap.at(r.of(h, address), "The address %s of %s is inside %s %s%s.", address, h.called(), s.podCIDR, s.pods, r.elsewhere(s.pods)).from(r.src[address]))
+				r.Report(podOverlap.At(r.of(h, address), "The address %s of %s is inside %s %s%s.", address, h.called(), s.podCIDR, s.pods, r.Elsewhere(s.pods)).From(r.Src[address]))
 			}
 			if services && s.services.Contains(*address) {
-				r.report(networkOverlap.at(r.of(h, address), "The address %s of %s is inside %s %s%s.", address, h.called(), s.serviceCIDR, s.services, r.elsewhere(s.services)).from(r.src[address]))
+				r.Report(problem.NetworkOverlap.At(r.of(h, address), "The address %s of %s is inside %s %s%s.", address, h.called(), s.serviceCIDR, s.services, r.Elsewhere(s.services)).From(r.Src[address]))
 			}
 		}
 	}
@@ -152,28 +155,28 @@ func (r *rules) podSubnets() {
 		var fixed []*hostDecl
 		for _, h := range r.hosts {
 			subnet := s.subnet(h)
-			if !r.isSet(subnet) || !r.good(subnet) {
+			if !r.IsSet(subnet) || !r.Good(subnet) {
 				continue
 			}
 			at := r.of(h, subnet)
-			if r.good(&h.Roles) && !h.RunsContainers() {
-				r.report(invalidPodSubnet.at(at, "%s runs no pods: it is neither a control-plane node nor a worker.", h.called()).advise("Leave %s out.", s.podSubnet).from(r.src[subnet]))
+			if r.Good(&h.Roles) && !h.RunsContainers() {
+				r.Report(problem.InvalidPodSubnet.At(at, "%s runs no pods: it is neither a control-plane node nor a worker.", h.called()).Advise("Leave %s out.", s.podSubnet).From(r.Src[subnet]))
 				continue
 			}
-			if r.hasPods(s) && r.good(s.size) {
+			if r.hasPods(s) && r.Good(s.size) {
 				detail := ""
 				if !inside(*subnet, *s.pods) {
-					detail = fmt.Sprintf("%s is not inside %s %s%s.", subnet, s.podCIDR, s.pods, r.elsewhere(s.pods))
+					detail = fmt.Sprintf("%s is not inside %s %s%s.", subnet, s.podCIDR, s.pods, r.Elsewhere(s.pods))
 				} else if subnet.Bits() != *s.size {
-					detail = fmt.Sprintf("%s has a prefix of %d bits; %s is %d%s.", subnet, subnet.Bits(), s.podSubnetSize, *s.size, r.elsewhere(s.size))
+					detail = fmt.Sprintf("%s has a prefix of %d bits; %s is %d%s.", subnet, subnet.Bits(), s.podSubnetSize, *s.size, r.Elsewhere(s.size))
 				}
 				if detail != "" {
-					r.report(invalidPodSubnet.at(at, "%s", detail).advise("Choose a subnet of %s with %s bits, or leave it out and let kinstall allocate.", s.podCIDR, s.podSubnetSize).from(r.src[subnet]))
+					r.Report(problem.InvalidPodSubnet.At(at, "%s", detail).Advise("Choose a subnet of %s with %s bits, or leave it out and let kinstall allocate.", s.podCIDR, s.podSubnetSize).From(r.Src[subnet]))
 				}
 			}
 			for _, other := range fixed {
 				if taken := s.subnet(other); taken.Overlaps(*subnet) {
-					r.report(networkOverlap.at(at, "%s overlaps with %s of %s (%s).", subnet, taken, other.called(), r.place(taken)).from(r.src[subnet]))
+					r.Report(problem.NetworkOverlap.At(at, "%s overlaps with %s of %s (%s).", subnet, taken, other.called(), r.Place(taken)).From(r.Src[subnet]))
 					break
 				}
 			}
@@ -184,4 +187,65 @@ func (r *rules) podSubnets() {
 
 func inside(p, outer netip.Prefix) bool {
 	return p.Bits() >= outer.Bits() && outer.Contains(p.Addr())
+}
+
+// dualStack checks that either all IPv6 attributes are set or none, that the primary family is
+// IPv4, and that the network and runtime support dual-stack.
+func (r *rules) dualStack() {
+	c := &r.inv.Cluster
+	if !r.Good(&c.PodCIDRv6, &c.ServiceCIDRv6) {
+		return
+	}
+	first := r.firstOfDualStack()
+	if first == nil {
+		return
+	}
+	const hint = "For dual-stack, set pod_cidr_v6, service_cidr_v6, and address_v6 on every host that runs containers. Otherwise remove all of them."
+	for _, a := range []struct {
+		name string
+		ptr  any
+	}{{"pod_cidr_v6", &c.PodCIDRv6}, {"service_cidr_v6", &c.ServiceCIDRv6}} {
+		if !r.IsSet(a.ptr) {
+			r.Report(problem.PartialDualStack.At(first, "There is no %s in the cluster block.", a.name).Advise(hint))
+		}
+	}
+	for _, h := range r.hosts {
+		if r.Good(&h.Roles, &h.AddressV6) && h.RunsContainers() && !r.IsSet(&h.AddressV6) {
+			r.Report(problem.PartialDualStack.At(h.header.Ptr(), "%s has no address_v6.", h.called()).Advise(hint))
+		}
+	}
+	if !r.IsSet(&c.PodCIDRv6) {
+		return
+	}
+	at := r.Subject(&c.PodCIDRv6, c)
+	if r.Good(&c.ServiceCIDR) && c.ServiceCIDR.Addr().Is6() {
+		r.Report(problem.MixedFamilies.At(at, "pod_cidr_v6 adds IPv6 to an IPv4 cluster, but service_cidr %s is IPv6.", c.ServiceCIDR).
+			Advise("Use IPv4 networks for pod_cidr and service_cidr, or remove pod_cidr_v6."))
+	}
+	if n := &r.inv.Network; r.Good(&n.Kind) && (n.Kind == NetworkBird || n.Kind == NetworkOpenVSwitch) {
+		r.Report(problem.NetworkFamily.At(at, "The network %q supports only IPv4%s.", n.Kind, r.Elsewhere(&n.Kind)).
+			Advise("Use network %q, %q or %q.", NetworkRoutes, NetworkFlannel, NetworkExternal))
+	}
+	if rt := &r.inv.Runtime; r.Good(&rt.Kind) && rt.Kind == RuntimeDocker {
+		r.Report(problem.NetworkFamily.At(at, "With the runtime %q, kinstall gives containers IPv4 addresses only%s.", rt.Kind, r.Elsewhere(&rt.Kind)).
+			Advise("Use runtime %q.", RuntimeContainerd))
+	}
+}
+
+// firstOfDualStack returns the range of the first dual-stack attribute that is set, or nil.
+func (r *rules) firstOfDualStack() *hcl.Range {
+	c := &r.inv.Cluster
+	for _, ptr := range []any{&c.PodCIDRv6, &c.ServiceCIDRv6, &c.PodSubnetSizeV6} {
+		if r.IsSet(ptr) {
+			return r.Subject(ptr, c)
+		}
+	}
+	for _, h := range r.hosts {
+		for _, ptr := range []any{&h.AddressV6, &h.PodSubnetV6} {
+			if r.IsSet(ptr) {
+				return r.of(h, ptr)
+			}
+		}
+	}
+	return nil
 }

@@ -7,6 +7,10 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
+
+	"github.com/kinstall/kinstall/plan/inventory/internal/access"
+	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
 // rules holds the state for the checks that involve several fields; each check is a method. A check
@@ -21,7 +25,7 @@ type rules struct {
 func (d *decoder) validate(inv *Inventory, hosts []*hostDecl, pools []*poolDecl, body *hclsyntax.Body) {
 	r := &rules{decoder: d, inv: inv, hosts: hosts, allPools: pools}
 	if len(hosts) == 0 && !d.hostsUnknown {
-		r.report(noHosts.at(startOf(body.SrcRange.Filename).Ptr(), "The inventory defines no hosts."))
+		r.Report(problem.NoHosts.At(schema.StartOf(body.SrcRange.Filename).Ptr(), "The inventory defines no hosts."))
 		d.hostsUnknown = true
 	}
 	r.uniqueHosts()
@@ -48,13 +52,14 @@ func (d *decoder) validate(inv *Inventory, hosts []*hostDecl, pools []*poolDecl,
 	r.certificates()
 	r.signers()
 	r.encryption()
-	r.authentication()
-	r.authorization()
-	r.admission()
+	apiServer := access.Rules{Decoder: d.Decoder, Version: &inv.Cluster.Version, Args: &inv.APIServer.Args, Standalone: r.standalone()}
+	apiServer.Authentication(inv.Authentication)
+	apiServer.Authorization(inv.Authorization)
+	apiServer.Admission(&inv.Admission)
 	r.flags()
 	r.mounts()
 	r.idleSettings()
-	r.atRest()
+	apiServer.AtRest(inv.AtRest)
 	r.runtime()
 	r.sysctls()
 	r.artifacts()
@@ -62,26 +67,11 @@ func (d *decoder) validate(inv *Inventory, hosts []*hostDecl, pools []*poolDecl,
 	r.steps()
 }
 
-// subject returns the source range that an error about a field should point to. The first argument
-// is a pointer to the field. The optional keys or indices select an element of its value.
-//
-// If the inventory does not set the field, the result is the header of the enclosing block. The
-// second argument is that block's decoded struct.
-func (r *rules) subject(ptr, target any, path ...any) *hcl.Range {
-	if o, ok := r.src[ptr]; ok {
-		return o.at(path...)
-	}
-	if header, ok := r.headers[target]; ok {
-		return &header
-	}
-	return nil
-}
-
-// The method `of` returns the source range that an error about a host's field should point to. That
+// of returns the source range that an error about a host's field should point to. That
 // is the field's value or, if the field is unset, the header of the host block.
 func (r *rules) of(h *hostDecl, ptr any, path ...any) *hcl.Range {
-	if o, ok := r.src[ptr]; ok {
-		return o.at(path...)
+	if o, ok := r.Src[ptr]; ok {
+		return o.At(path...)
 	}
 	return h.header.Ptr()
 }
@@ -90,23 +80,14 @@ func (r *rules) of(h *hostDecl, ptr any, path ...any) *hcl.Range {
 // the first attribute if the inventory sets it, and otherwise the range of the second. If neither
 // is set, it is the header of the cluster block.
 func (r *rules) eitherOf(first, second any) *hcl.Range {
-	if r.isSet(first) {
-		return r.subject(first, &r.inv.Cluster)
+	if r.IsSet(first) {
+		return r.Subject(first, &r.inv.Cluster)
 	}
-	return r.subject(second, &r.inv.Cluster)
-}
-
-// The method `elsewhere` returns a suffix for messages that says where a field is set: "
-// (FILE:LINE)", or " (the default)" if the inventory does not set it.
-func (r *rules) elsewhere(ptr any) string {
-	if at := r.place(ptr); at != "" {
-		return fmt.Sprintf(" (%s)", at)
-	}
-	return " (the default)"
+	return r.Subject(second, &r.inv.Cluster)
 }
 
 func (r *rules) named(name string) *hostDecl {
-	i := slices.IndexFunc(r.hosts, func(h *hostDecl) bool { return h.Name == name && r.good(&h.Name) })
+	i := slices.IndexFunc(r.hosts, func(h *hostDecl) bool { return h.Name == name && r.Good(&h.Name) })
 	if i < 0 {
 		return nil
 	}
@@ -125,10 +106,10 @@ func (r *rules) with(role string) []*hostDecl {
 
 // rolesKnown reports whether all hosts and their roles were decoded without errors.
 func (r *rules) rolesKnown() bool {
-	return !r.hostsUnknown && !slices.ContainsFunc(r.hosts, func(h *hostDecl) bool { return !r.good(&h.Roles) })
+	return !r.hostsUnknown && !slices.ContainsFunc(r.hosts, func(h *hostDecl) bool { return !r.Good(&h.Roles) })
 }
 
-// The method standalone reports whether the inventory has no Kubernetes cluster, but only hosts
+// standalone reports whether the inventory has no Kubernetes cluster, but only hosts
 // with the role "container". Hosts with the role "etcd" are also allowed if the network is flannel.
 func (r *rules) standalone() bool {
 	return r.rolesKnown() && r.inv.LoadBalancer == nil && len(r.with(RoleContainer)) > 0 &&
@@ -139,21 +120,21 @@ func (r *rules) standalone() bool {
 		})
 }
 
-// The method kubernetes reports missing attributes that Kubernetes requires. If flannel stores its
+// kubernetes reports missing attributes that Kubernetes requires. If flannel stores its
 // subnets in the Kubernetes API, it also rejects hosts with the role "container", because they are
 // not Kubernetes nodes.
 func (r *rules) kubernetes() {
 	if !r.standalone() {
-		r.report(r.forKubernetes...)
+		r.Report(r.ForKubernetes...)
 	}
 	n := &r.inv.Network
-	if !r.good(&n.Kind, &n.Store) || n.Kind != NetworkFlannel || n.Store != StoreKubernetes {
+	if !r.Good(&n.Kind, &n.Store) || n.Kind != NetworkFlannel || n.Store != StoreKubernetes {
 		return
 	}
 	for _, h := range r.hosts {
-		if r.good(&h.Roles) && h.Has(RoleContainer) {
-			r.report(roleConflict.at(r.of(h, &h.Roles), "%s has the role \"container\", but the network %q with store = %q supports only Kubernetes nodes.", h.called(), n.Kind, n.Store).
-				advise("Set store = %q, or use network %q, %q or %q.", StoreEtcd, NetworkRoutes, NetworkBird, NetworkOpenVSwitch).from(r.src[&h.Roles]))
+		if r.Good(&h.Roles) && h.Has(RoleContainer) {
+			r.Report(problem.RoleConflict.At(r.of(h, &h.Roles), "%s has the role \"container\", but the network %q with store = %q supports only Kubernetes nodes.", h.called(), n.Kind, n.Store).
+				Advise("Set store = %q, or use network %q, %q or %q.", StoreEtcd, NetworkRoutes, NetworkBird, NetworkOpenVSwitch).From(r.Src[&h.Roles]))
 		}
 	}
 }
