@@ -154,10 +154,9 @@ func (r *rules) certificates() {
 
 var featureGate = schema.Matching(`^[A-Z][A-Za-z0-9]{0,62}$`, problem.InvalidText, "is not the name of a feature gate.", "Write it like \"InPlacePodVerticalScaling\".")
 
-// versions checks that the Kubernetes version is tested and maintained, and that it
-// supports the version of containerd.
+// versions checks that the Kubernetes version is tested and maintained.
 func (r *rules) versions() {
-	cluster, rt := &r.inv.Cluster, &r.inv.Runtime
+	cluster := &r.inv.Cluster
 	release, ok := upstream.ReleaseOf(cluster.Version)
 	if !ok || !r.Good(&cluster.Version) {
 		return
@@ -170,10 +169,6 @@ func (r *rules) versions() {
 		r.Report(problem.UntestedVersion.At(at, "Kubernetes %s is a pre-release.", cluster.Version).Advise("Use a release, like %q.", release.Patch))
 	case r.now.UTC().Format(time.DateOnly) > release.EndOfLife:
 		r.Report(problem.EndOfLife.At(at, "Kubernetes %s reached its end of life on %s, and gets no more security fixes.", release.Minor, release.EndOfLife))
-	}
-	if rt.Kind == RuntimeContainerd && r.Good(&rt.Version) && CompareVersions(MinorOf(rt.Version), release.ContainerdMin) < 0 {
-		r.Report(problem.UnsupportedVersion.At(r.Subject(&rt.Version, rt), "containerd %s is not compatible with Kubernetes %s: expected %s or newer.", rt.Version, cluster.Version, release.ContainerdMin).
-			Advise("Remove the attribute to use the default, or choose a newer version, like %q.", release.Containerd))
 	}
 }
 

@@ -119,24 +119,10 @@ func (r *rules) proxy(said *Runtime) {
 	r.Report(problem.MissingAttribute.At(r.Subject(p, p), "The proxy block sets neither http nor https."))
 }
 
-func (r *rules) registry(runtime string, registry *Registry) {
+func (r *rules) registry(registry *Registry) {
 	if r.Good(&registry.Username, &registry.PasswordFile) && (registry.Username == "") != (registry.PasswordFile == "") {
 		r.Report(problem.InvalidRegistry.At(r.Subject(registry, registry), "Logging in to %q requires both a user name and a password.", registry.Name).
 			Advise("Set both username and password_file."))
-	}
-	if runtime != RuntimeDocker || !r.Good(&registry.Name, &registry.Mirrors) {
-		return
-	}
-	if len(registry.Mirrors) > 0 && registry.Name != DockerHub {
-		r.Report(problem.InvalidRegistry.At(r.Subject(&registry.Mirrors, registry), "Docker supports mirrors only for %q, not for %q.", DockerHub, registry.Name).
-			Advise("Name the mirror in image references, or use runtime \"containerd\"."))
-		return
-	}
-	for i, mirror := range registry.Mirrors {
-		if _, host, _ := strings.Cut(mirror, "://"); strings.Contains(strings.TrimRight(host, "/"), "/") {
-			r.Report(problem.InvalidRegistry.At(r.Subject(&registry.Mirrors, registry, i), "Docker does not support mirrors with a path, such as %q.", mirror).
-				Advise("Use a mirror with its own host name."))
-		}
 	}
 }
 

@@ -19,7 +19,40 @@ const (
 )
 
 // RuntimeKinds returns all kinds of runtimes, in the order in which messages list them.
-func RuntimeKinds() []string { return []string{RuntimeContainerd, RuntimeDocker} }
+func RuntimeKinds() []string {
+	var kinds []string
+	for _, k := range runtimeKinds() {
+		kinds = append(kinds, k.name)
+	}
+	return kinds
+}
+
+// runtimeKind holds the defaults and checks of one kind of runtime.
+type runtimeKind struct {
+	name     string
+	complete func(*decoder, *Inventory)
+	check    func(*rules)
+	// owned lists the settings that kinstall manages, and directory is the data directory's setting.
+	owned     func() []upstream.Owned
+	directory string
+}
+
+func runtimeKinds() []runtimeKind {
+	return []runtimeKind{
+		{RuntimeContainerd, (*decoder).completeContainerd, (*rules).containerd, upstream.OwnedContainerdSettings, "root"},
+		{RuntimeDocker, (*decoder).completeDocker, (*rules).docker, upstream.OwnedDockerSettings, "data-root"},
+	}
+}
+
+// kind returns false if the block's label is invalid.
+func (r *Runtime) kind() (runtimeKind, bool) {
+	for _, k := range runtimeKinds() {
+		if k.name == r.Kind {
+			return k, true
+		}
+	}
+	return runtimeKind{}, false
+}
 
 // The cgroup drivers.
 const (
@@ -119,17 +152,14 @@ func runtimeBlock() *schema.Block {
 func (d *decoder) completeRuntime(inv *Inventory) {
 	rt := &inv.Runtime
 	rt.CgroupDriver = d.cgroupDriver(&inv.Kubelet, rt)
-	defaults := upstream.DefaultsFor(inv.Cluster.Version, d.locked)
-	rt.SandboxImage = cmp.Or(rt.SandboxImage, "registry.k8s.io/pause:"+defaults.Pause)
-	if rt.Kind == RuntimeContainerd {
-		rt.Version = cmp.Or(rt.Version, defaults.Containerd)
+	rt.SandboxImage = cmp.Or(rt.SandboxImage, "registry.k8s.io/pause:"+upstream.DefaultsFor(inv.Cluster.Version, d.locked).Pause)
+	if kind, ok := rt.kind(); ok {
+		kind.complete(d, inv)
 	}
-	if rt.Kind == RuntimeDocker && !d.IsSet(&rt.Version) && !d.IsSet(&rt.Package) {
-		rt.Package = "docker.io"
-	}
-	if rt.Kind == RuntimeDocker && !d.IsSet(&rt.CRIDockerdVersion) && d.locked.Pins("Mirantis/cri-dockerd", MinorOf(upstream.PreviousCRIDockerd)) {
-		rt.CRIDockerdVersion = upstream.PreviousCRIDockerd
-	}
+}
+
+func (d *decoder) completeContainerd(inv *Inventory) {
+	inv.Runtime.Version = cmp.Or(inv.Runtime.Version, upstream.DefaultsFor(inv.Cluster.Version, d.locked).Containerd)
 }
 
 // cgroupDriver returns runtime.cgroup_driver if it is set, otherwise the kubelet's cgroupDriver
@@ -147,29 +177,28 @@ func (d *decoder) cgroupDriver(k *Kubelet, rt *Runtime) string {
 // runtime checks that the chosen runtime supports its settings, cgroup driver and
 // registries.
 func (r *rules) runtime() {
-	rt := &r.inv.Runtime
-	if !r.Good(&rt.Kind) {
+	kind, ok := r.inv.Runtime.kind()
+	if !ok {
 		return
 	}
-	if rt.Kind == RuntimeDocker && r.IsSet(&rt.Version) && r.IsSet(&rt.Package) && r.Good(&rt.Version, &rt.Package) {
-		r.Report(problem.ConflictingAttributes.At(r.Subject(&rt.Package, rt), "Docker can come from the package %q or from the release version at %s, but not from both.", rt.Package, r.Place(&rt.Version)).
-			Advise("Keep one of the two."))
-	}
-	if rt.Kind == RuntimeDocker && r.IsSet(&rt.Version) && r.Good(&rt.Version, &rt.CRIDockerdVersion) && slices.ContainsFunc(r.hosts, (*hostDecl).IsNode) &&
-		CompareVersions(rt.Version, rt.DockerNeeded()) < 0 {
-		r.Report(problem.UnsupportedVersion.At(r.Subject(&rt.Version, rt), "cri-dockerd %s%s, which connects kubelets to Docker, needs Docker Engine %s or newer.", rt.CRIDockerdVersion, r.Elsewhere(&rt.CRIDockerdVersion), rt.DockerNeeded()).
-			Advise("Choose Docker Engine %s or newer.", rt.DockerNeeded()))
-	}
-	r.dockerStreaming()
-	r.dockerLogDriver()
+	kind.check(r)
 	r.oneCgroupDriver()
 	for _, said := range r.runtimesSaid() {
 		r.proxy(said)
-		r.runtimeSettings(said)
+		r.runtimeSettings(kind, said)
 		r.foreignToRuntime(said)
 		for _, registry := range said.Registries {
-			r.registry(rt.Kind, registry)
+			r.registry(registry)
 		}
+	}
+}
+
+// containerd checks that Kubernetes supports the version of containerd.
+func (r *rules) containerd() {
+	cluster, rt := &r.inv.Cluster, &r.inv.Runtime
+	if release, ok := upstream.ReleaseOf(cluster.Version); ok && r.Good(&cluster.Version, &rt.Version) && CompareVersions(MinorOf(rt.Version), release.ContainerdMin) < 0 {
+		r.Report(problem.UnsupportedVersion.At(r.Subject(&rt.Version, rt), "containerd %s is not compatible with Kubernetes %s: expected %s or newer.", rt.Version, cluster.Version, release.ContainerdMin).
+			Advise("Remove the attribute to use the default, or choose a newer version, like %q.", release.Containerd))
 	}
 }
 
@@ -192,11 +221,11 @@ func (r *rules) runtimesSaid() []*Runtime {
 }
 
 // runtimeSettings checks the settings of one runtime block.
-func (r *rules) runtimeSettings(rt *Runtime) {
+func (r *rules) runtimeSettings(kind runtimeKind, rt *Runtime) {
 	if !r.Good(&rt.Settings) {
 		return
 	}
-	for _, f := range checkRuntime(r.inv.Runtime.Kind, rt.Settings) {
+	for _, f := range checkRuntime(kind, rt.Settings) {
 		r.Report(f.At(r.Subject(&rt.Settings, rt, f.Path...)).From(r.Src[&rt.Settings]))
 	}
 	r.separateDirectories(rt)
@@ -205,19 +234,15 @@ func (r *rules) runtimeSettings(rt *Runtime) {
 // checkRuntime validates runtime.settings for the given runtime. It rejects the settings that
 // kinstall manages, and an invalid data directory. It can't check other settings, because no Go
 // types are available that describe the runtimes' configuration files.
-func checkRuntime(kind string, m map[string]any) []*problem.Problem {
-	table, directory := upstream.OwnedContainerdSettings(), "root"
-	if kind == RuntimeDocker {
-		table, directory = upstream.OwnedDockerSettings(), "data-root"
-	}
-	problems := upstream.OwnedProblems(m, table)
-	if found, ok := m[directory]; ok {
+func checkRuntime(kind runtimeKind, m map[string]any) []*problem.Problem {
+	problems := upstream.OwnedProblems(m, kind.owned())
+	if found, ok := m[kind.directory]; ok {
 		f := problem.InvalidSetting.New("%s is not the path of a directory.", problem.Quote(fmt.Sprint(found)))
 		if s, ok := found.(string); ok {
-			f = schema.DataDirectory(kind)(s)
+			f = schema.DataDirectory(kind.name)(s)
 		}
 		if f != nil {
-			f.Path = []any{directory}
+			f.Path = []any{kind.directory}
 			problems = append(problems, f)
 		}
 	}
@@ -230,7 +255,8 @@ func (r *rules) separateDirectories(rt *Runtime) {
 	if !r.Good(&etcd.DataDir) {
 		return
 	}
-	for _, key := range []string{"root", "data-root"} {
+	for _, kind := range runtimeKinds() {
+		key := kind.directory
 		dir, ok := rt.Settings[key].(string)
 		if ok && (schema.InTree(dir, etcd.DataDir) || schema.InTree(etcd.DataDir, dir)) {
 			r.Report(problem.InvalidPath.At(r.Subject(&rt.Settings, rt, key), "The runtime's directory %s overlaps with etcd.data_dir %s%s.", problem.Quote(dir), problem.Quote(etcd.DataDir), r.Elsewhere(&etcd.DataDir)).
@@ -279,30 +305,6 @@ func (r *rules) oneCgroupDriver() {
 			check(h.Kubelet, h.Runtime, &h.Own.Kubelet, &h.pool.Kubelet)
 		}
 	}
-}
-
-// dockerVersion accepts Docker Engine 20.10 and newer. Older versions don't support cgroups v2.
-func dockerVersion(s string) *problem.Problem {
-	if f := upstream.VersionText(s); f != nil {
-		return f
-	}
-	if CompareVersions(s, "20.10.0") < 0 {
-		return problem.UnsupportedVersion.New("Docker Engine %s is not supported: expected 20.10.0 or newer.", s)
-	}
-	return nil
-}
-
-// lastForDocker20 is the last cri-dockerd that works with Docker Engine 20.10 (API 1.41). Later
-// versions need API 1.42 (https://github.com/Mirantis/cri-dockerd/pull/346).
-const lastForDocker20 = "0.3.11"
-
-// DockerNeeded returns the oldest Docker Engine version that works with the configured version of
-// cri-dockerd.
-func (r Runtime) DockerNeeded() string {
-	if CompareVersions(r.CRIDockerdVersion, lastForDocker20) > 0 {
-		return "23.0.0"
-	}
-	return "20.10.0"
 }
 
 var logSize = schema.Matching(`^[1-9][0-9]{0,5}[kmg]$`, problem.InvalidText, "is not a size: expected a whole number with k, m or g.", "Write it like \"10m\".")

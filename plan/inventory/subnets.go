@@ -226,10 +226,6 @@ func (r *rules) dualStack() {
 		r.Report(problem.NetworkFamily.At(at, "The network %q supports only IPv4%s.", n.Kind, r.Elsewhere(&n.Kind)).
 			Advise("Use network %q, %q or %q.", NetworkRoutes, NetworkFlannel, NetworkExternal))
 	}
-	if rt := &r.inv.Runtime; r.Good(&rt.Kind) && rt.Kind == RuntimeDocker {
-		r.Report(problem.NetworkFamily.At(at, "With the runtime %q, kinstall gives containers IPv4 addresses only%s.", rt.Kind, r.Elsewhere(&rt.Kind)).
-			Advise("Use runtime %q.", RuntimeContainerd))
-	}
 }
 
 // firstOfDualStack returns the range of the first dual-stack attribute that is set, or nil.

@@ -16,7 +16,7 @@ func dockerKind() RuntimeKind {
 	return RuntimeKind{
 		Kind: inventory.RuntimeDocker, Add: (*Compiler).docker, Releases: dockerReleases,
 		Unit: layout.DockerUnit, CRIUnit: layout.CRIDockerdUnit, CRISocket: layout.CRIDockerdSocket,
-		Config: layout.DockerConfig, Data: data, Forward: dockerUserChain, Bridge: resource.DockerBridge,
+		Config: layout.DockerConfig, Data: data, Forward: dockerUserChain, Bridge: resource.DockerBridge, Image: resource.Image{Docker: true},
 		Storage: []StorageSetting{{Keys: [][]string{{"data-root"}}, Default: data}, {Keys: [][]string{{"storage-driver"}}, Default: "overlay2"}},
 	}
 }

@@ -29,6 +29,8 @@ type RuntimeKind struct {
 	Forward string
 	// Bridge is the runtime's own bridge for containers that are not pods. It is "" if they use CNI.
 	Bridge string
+	// Image has the fields that select the runtime's image store.
+	Image resource.Image
 	// ChecksLayers is true if the health check can find the runtime's deleted image layers.
 	ChecksLayers bool
 }
@@ -144,10 +146,9 @@ func (c *Compiler) images(h inventory.Host) []string {
 
 func (c *Compiler) image(h inventory.Host, name string) resource.Image {
 	r := c.release(h, name)
-	return resource.Image{
-		Reference: r.Image, Location: r.Location, SHA256: c.digest(r),
-		Docker: c.Inventory.Runtime.Kind == inventory.RuntimeDocker,
-	}
+	image := RuntimeOf(c.Inventory).Image
+	image.Reference, image.Location, image.SHA256 = r.Image, r.Location, c.digest(r)
+	return image
 }
 
 // reference returns an image's reference, which is the same for all architectures.

@@ -2,11 +2,89 @@ package inventory
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/hashicorp/hcl/v2"
 
 	"github.com/kinstall/kinstall/plan/inventory/internal/problem"
+	"github.com/kinstall/kinstall/plan/inventory/internal/upstream"
 )
+
+func (d *decoder) completeDocker(inv *Inventory) {
+	rt := &inv.Runtime
+	if !d.IsSet(&rt.Version) && !d.IsSet(&rt.Package) {
+		rt.Package = "docker.io"
+	}
+	if !d.IsSet(&rt.CRIDockerdVersion) && d.locked.Pins("Mirantis/cri-dockerd", MinorOf(upstream.PreviousCRIDockerd)) {
+		rt.CRIDockerdVersion = upstream.PreviousCRIDockerd
+	}
+}
+
+// docker checks Docker's source and version, and reports the features that it lacks.
+func (r *rules) docker() {
+	rt := &r.inv.Runtime
+	if r.IsSet(&rt.Version) && r.IsSet(&rt.Package) && r.Good(&rt.Version, &rt.Package) {
+		r.Report(problem.ConflictingAttributes.At(r.Subject(&rt.Package, rt), "Docker can come from the package %q or from the release version at %s, but not from both.", rt.Package, r.Place(&rt.Version)).
+			Advise("Keep one of the two."))
+	}
+	if r.IsSet(&rt.Version) && r.Good(&rt.Version, &rt.CRIDockerdVersion) && slices.ContainsFunc(r.hosts, (*hostDecl).IsNode) &&
+		CompareVersions(rt.Version, rt.DockerNeeded()) < 0 {
+		r.Report(problem.UnsupportedVersion.At(r.Subject(&rt.Version, rt), "cri-dockerd %s%s, which connects kubelets to Docker, needs Docker Engine %s or newer.", rt.CRIDockerdVersion, r.Elsewhere(&rt.CRIDockerdVersion), rt.DockerNeeded()).
+			Advise("Choose Docker Engine %s or newer.", rt.DockerNeeded()))
+	}
+	r.dockerStreaming()
+	r.dockerLogDriver()
+	if c := &r.inv.Cluster; r.IsSet(&c.PodCIDRv6) && r.Good(&c.PodCIDRv6, &c.ServiceCIDRv6) {
+		r.Report(problem.NetworkFamily.At(r.Subject(&c.PodCIDRv6, c), "With the runtime %q, kinstall gives containers IPv4 addresses only%s.", rt.Kind, r.Elsewhere(&rt.Kind)).
+			Advise("Use runtime %q.", RuntimeContainerd))
+	}
+	for _, said := range r.runtimesSaid() {
+		for _, registry := range said.Registries {
+			r.dockerMirrors(registry)
+		}
+	}
+}
+
+func (r *rules) dockerMirrors(registry *Registry) {
+	if !r.Good(&registry.Name, &registry.Mirrors) {
+		return
+	}
+	if len(registry.Mirrors) > 0 && registry.Name != DockerHub {
+		r.Report(problem.InvalidRegistry.At(r.Subject(&registry.Mirrors, registry), "Docker supports mirrors only for %q, not for %q.", DockerHub, registry.Name).
+			Advise("Name the mirror in image references, or use runtime \"containerd\"."))
+		return
+	}
+	for i, mirror := range registry.Mirrors {
+		if _, host, _ := strings.Cut(mirror, "://"); strings.Contains(strings.TrimRight(host, "/"), "/") {
+			r.Report(problem.InvalidRegistry.At(r.Subject(&registry.Mirrors, registry, i), "Docker does not support mirrors with a path, such as %q.", mirror).
+				Advise("Use a mirror with its own host name."))
+		}
+	}
+}
+
+// dockerVersion accepts Docker Engine 20.10 and newer. Older versions don't support cgroups v2.
+func dockerVersion(s string) *problem.Problem {
+	if f := upstream.VersionText(s); f != nil {
+		return f
+	}
+	if CompareVersions(s, "20.10.0") < 0 {
+		return problem.UnsupportedVersion.New("Docker Engine %s is not supported: expected 20.10.0 or newer.", s)
+	}
+	return nil
+}
+
+// lastForDocker20 is the last cri-dockerd that works with Docker Engine 20.10 (API 1.41). Later
+// versions need API 1.42 (https://github.com/Mirantis/cri-dockerd/pull/346).
+const lastForDocker20 = "0.3.11"
+
+// DockerNeeded returns the oldest Docker Engine version that works with the configured version of
+// cri-dockerd.
+func (r Runtime) DockerNeeded() string {
+	if CompareVersions(r.CRIDockerdVersion, lastForDocker20) > 0 {
+		return "23.0.0"
+	}
+	return "20.10.0"
+}
 
 // The feature gate webSocketsGate breaks `kubectl exec` and `kubectl attach` on cri-dockerd. With
 // the gate on, the kubelet itself connects to the runtime's streaming URL to translate WebSocket
@@ -37,7 +115,7 @@ func (inv *Inventory) APIServerGates() map[string]string {
 // cri-dockerd may support the feature.
 func (r *rules) dockerStreaming() {
 	cluster := &r.inv.Cluster
-	if r.inv.Runtime.Kind != RuntimeDocker || !r.Good(&cluster.Version, &cluster.FeatureGates) || !slices.ContainsFunc(r.hosts, (*hostDecl).IsNode) {
+	if !r.Good(&cluster.Version, &cluster.FeatureGates) || !slices.ContainsFunc(r.hosts, (*hostDecl).IsNode) {
 		return
 	}
 	const effect = "With that gate, `kubectl exec` and `kubectl attach` fail on cri-dockerd, at least up to 0.4.4."
@@ -57,9 +135,6 @@ var unreadableLogs = problem.NewClass(hcl.DiagWarning, "kubectl logs fails with 
 
 // dockerLogDriver warns once for each runtime block that gives a node an unreadable log driver.
 func (r *rules) dockerLogDriver() {
-	if r.inv.Runtime.Kind != RuntimeDocker {
-		return
-	}
 	reported := map[*Runtime]bool{}
 	for _, h := range r.hosts {
 		blocks := []*Runtime{&h.Own.Runtime, &r.inv.Runtime} // in order of precedence
