@@ -128,3 +128,11 @@ func (d *Delta) DeletedData() []string { return d.current().AddonChanges().Delet
 // ContestedAddons returns the add-ons that Flux, Argo CD or `helm upgrade` has taken over. An apply
 // that changes one of them needs -allow-revert.
 func (d *Delta) ContestedAddons() []ContestedAddon { return d.current().AddonChanges().FindContested() }
+
+// Originals returns, by host, the existing files and settings that kinstall starts to manage in
+// this apply. The result has only their names, not their values. The apply saves their current
+// values on the host, so that `kinstall reset` can restore them. Resources that the host's state
+// file lists are skipped, because kinstall already manages them.
+func (d *Delta) Originals() map[string][]fact.Original {
+	return model.AllOriginals(d.Items, d.Observed)
+}

@@ -109,6 +109,8 @@ type Descriptor struct {
 	Slow bool
 	// OwnTimeouts is true if the applier limits each of its parts, so the step has no timeout.
 	OwnTimeouts bool
+	// AfterSnapshot is true if a change must wait for the etcd snapshot that precedes a risky apply.
+	AfterSnapshot bool
 	// StartedBy is set for resources that run a daemon, and is the action that restarts the daemon.
 	// A daemon is deleted before the resources that it uses or would recreate.
 	//
@@ -142,9 +144,9 @@ var descriptors = map[Kind]Descriptor{
 	KindFile:               {Removable: true},
 	KindDirectory:          {Shared: true},
 	KindBlock:              {Removable: true},
-	KindAuthorityFile:      {Removable: true},
-	KindCertificate:        {Removable: true},
-	KindRotatedCertificate: {Removable: true},
+	KindAuthorityFile:      {Removable: true, AfterSnapshot: true},
+	KindCertificate:        {Removable: true, AfterSnapshot: true},
+	KindRotatedCertificate: {Removable: true, AfterSnapshot: true},
 	KindUnit:               {Removable: true, RecordAtOnce: true, StartedBy: Restart},
 	KindStaticPod:          {Removable: true},
 	KindArtifact:           {Removable: true, RecordAtOnce: true, Slow: true},
@@ -165,7 +167,7 @@ var descriptors = map[Kind]Descriptor{
 	KindLink:               {Removable: true, CutsOff: true, CarriesPods: true, Remade: true, Outlasts: true},
 	KindPodMTU:             {},
 	KindPolicyRules:        {Removable: true, Remade: true},
-	KindEtcdData:           {},
+	KindEtcdData:           {AfterSnapshot: true},
 	KindEtcdBackup:         {},
 	KindEtcdSnapshot:       {Slow: true},
 	KindEtcdRestore:        {},
@@ -174,10 +176,10 @@ var descriptors = map[Kind]Descriptor{
 	KindReboot:             {OwnTimeouts: true},
 	KindJoined:             {},
 	KindServingCertificate: {},
-	KindEncryptionConfig:   {Removable: true, RecordAtOnce: true},
-	KindEncryptionStage:    {RecordAtOnce: true},
+	KindEncryptionConfig:   {Removable: true, RecordAtOnce: true, AfterSnapshot: true},
+	KindEncryptionStage:    {RecordAtOnce: true, AfterSnapshot: true},
 	KindPKICopy:            {Removable: true},
-	KindTakeover:           {Slow: true},
+	KindTakeover:           {Slow: true, AfterSnapshot: true},
 
 	KindAuthority:     {Scope: ScopeOperator},
 	KindLockFile:      {Scope: ScopeOperator},
@@ -195,11 +197,11 @@ var descriptors = map[Kind]Descriptor{
 	// would get full access.
 	KindEtcdAccess:  {Scope: ScopeCluster},
 	KindGate:        {Scope: ScopeCluster},
-	KindEtcdLearner: {Scope: ScopeCluster},
-	KindEtcdVoter:   {Scope: ScopeCluster},
-	KindEtcdMember:  {Scope: ScopeCluster},
+	KindEtcdLearner: {Scope: ScopeCluster, AfterSnapshot: true},
+	KindEtcdVoter:   {Scope: ScopeCluster, AfterSnapshot: true},
+	KindEtcdMember:  {Scope: ScopeCluster, AfterSnapshot: true},
 	KindDrain:       {Scope: ScopeCluster},
-	KindRewrite:     {Scope: ScopeCluster},
+	KindRewrite:     {Scope: ScopeCluster, AfterSnapshot: true},
 	KindHost:        {Scope: ScopeControlPlane, Removable: true},
 }
 

@@ -21,11 +21,6 @@ func (g *Graph) AddSnapshot(snapshot model.Item) {
 
 // waitsForBackup reports whether a step changes running services, keys or etcd's members.
 func waitsForBackup(s *model.Step) bool {
-	switch s.Resource.(type) {
-	case resource.AuthorityFile, resource.Certificate, resource.RotatedCertificate,
-		resource.EncryptionConfig, resource.EncryptionStage, resource.Rewrite, resource.Takeover,
-		resource.EtcdData, resource.EtcdLearner, resource.EtcdVoter, resource.EtcdRemoval:
-		return true
-	}
-	return s.Rollout != nil
+	kind, _ := resource.Describe(s.Resource.ID().Kind())
+	return kind.AfterSnapshot || s.Rollout != nil
 }
