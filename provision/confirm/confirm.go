@@ -61,6 +61,8 @@ var (
 	beginScript string
 	//go:embed start.sh
 	startScript string
+	//go:embed confirm.sh
+	confirmScript string
 	//go:embed revert.sh
 	revertScript string
 )
@@ -209,23 +211,7 @@ if [ $((end - ${up%%%%.*})) -lt %d ]; then
 // Confirm returns a script that confirms the session and prints the session's outcome, which
 // ParseAnswer parses. The script also deletes the backup copies of the given files; see Keep.
 func (s Session) Confirm(settled []string) string {
-	return fmt.Sprintf(`umask 077
-forget() { rm -f -- "../kept/files$1" "../kept/absent$1"; }
-if ! cd %[1]s 2>/dev/null; then echo gone; exit 0; fi
-if mv -T armed confirmed 2>/dev/null || [ -e confirmed ]; then # an earlier attempt may have lost its connection
-	systemctl stop %[2]s.timer %[2]s.service 2>/dev/null || true
-	rm -f -- %[3]s
-%[4]s	rm -rf -- files sysctls rules units network hostname revert.sh until*
-fi
-for answer in confirmed reverting reverted; do
-	if [ -e "$answer" ]; then
-		echo "$answer"
-		cat log 2>/dev/null || true
-		exit 0
-	fi
-done
-echo gone
-`, shell.Quote(s.directory()), s.Unit(), shell.Join(bootWants, bootUnit), calls("forget", settled))
+	return shell.Set("session", s.directory(), "unit", s.Unit(), "wants", bootWants, "boot", bootUnit) + "set -- " + shell.Join(settled...) + "\n" + confirmScript
 }
 
 // Answer is the outcome of a session.

@@ -5,9 +5,11 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	_ "embed"
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -199,62 +201,9 @@ const (
 // The holder's name and token stay in the lock file, so that Retake can recognize its own lock
 // after a disconnect. Only a release clears them.
 func (c *Client) lockScript(path string, claim Claim, again string) string {
-	return fmt.Sprintf(`umask 022
-lock=%[1]s again=%[4]s
-mine() {
-	{ IFS= read -r holder; IFS= read -r token; } <"$lock"
-	[ "${token-}" = %[3]s ]
-}
-say() { echo "$1"; head -c 4096 "$lock" | head -n 1; exit 0; }
-exec 9>>"$lock" || exit 73
-flock -n -E 75 9
-case $? in
-0) ;;
-75)
-	[ -n "$again" ] || say taken
-	mine || say lost
-	pid=
-	[ ! -e "$lock.writers" ] || read -r pid <"$lock.writers"
-	# Some shells keep a descriptor at another number while a command runs without it.
-	for fd in "/proc/${pid:-none}/fd"/*; do
-		if [ "$fd" -ef "$lock" ]; then kill "$pid"; fi
-	done
-	flock -w %[8]d -E 75 9 || say taken
-	;;
-*) exit 70 ;;
-esac
-exec 8>>"$lock.writers" || exit 73
-if [ -n "$again" ]; then
-	mine || say lost
-else
-	flock -w %[6]d -E 75 8
-	case $? in
-	0) ;;
-	75) say busy ;;
-	*) exit 70 ;;
-	esac
-	rm -rf -- "$lock.runs"
-	mkdir -p -m 0700 -- "$lock.runs" || exit 73
-	printf '%%s\n%%s\n' %[2]s %[3]s >"$lock"
-fi
-echo $$ >"$lock.writers"
-exec 8>&-
-found=held
-for file in %[7]s; do
-	if [ -e "$file" ]; then found='held, found'; fi
-done
-echo "$found"
-while :; do
-	timeout %.3[5]f sh -c 'IFS= read -r line || exit 1; [ "$line" != %[9]s ] || exit 4; [ -z "$line" ] || exit 3' 9>&-
-	case $? in
-	0) ;;
-	3) : >"$lock"; rm -rf -- "$lock.runs"; exit 0 ;;
-	4) for dir in %[10]s; do [ ! -d "$dir" ] || [ "$(stat -c %%a -- "$dir")" != 700 ] || rm -rf -- "$dir"; done ;;
-	*) exit 0 ;;
-	esac
-done
-`, shell.Quote(path), shell.Quote(clean.Text(strings.ReplaceAll(claim.Holder, "\n", " "))), shell.Quote(claim.Token), shell.Quote(again),
-		(maxMissedHeartbeats * c.keepAlive).Seconds(), int(writersTimeout.Seconds()), claim.Find, int(holderTimeout.Seconds()), discardLine, stagingPattern)
+	return shell.Set("lock", path, "again", again, "name", clean.Text(strings.ReplaceAll(claim.Holder, "\n", " ")), "own", claim.Token,
+		"find", claim.Find, "discard", discardLine, "staging", stagingPattern, "heartbeat_timeout", fmt.Sprintf("%.3f", (maxMissedHeartbeats*c.keepAlive).Seconds()),
+		"writers_timeout", fmt.Sprint(writersTimeout.Seconds()), "holder_timeout", fmt.Sprint(holderTimeout.Seconds())) + holdScript
 }
 
 // Exit codes that Fence and Outcome use when the wrapped script did not run or has not finished.
@@ -347,32 +296,8 @@ fi
 // If the earlier command has not finished, pass the error to Unended to get the command's state. If
 // kill is true, a command that is still running is killed, and its output so far is printed.
 func (l *Lock) Outcome(id string, kill bool) string {
-	whenRunning := "unended " + Running
-	if kill {
-		whenRunning = `kinstall_kill "$pid" 2>/dev/null`
-	}
-	return killFunction + fmt.Sprintf(`run=%[1]s
-umask 077
-unended() { echo '%[2]s'"$1" >&2; exit %[3]d; }
-look() {
-	state= pid=
-	while read -r word more; do state=$word pid=$more; done <"$run"
-}
-set -C
-echo never 2>/dev/null >"$run" || true
-set +C
-look
-if [ "$state" = begun ] && kinstall_runs "$pid"; then %[4]s; fi
-look
-case $state in
-never) unended '%[5]s' ;;
-begun) cat "$run.out" 2>/dev/null; cat "$run.err" >&2; unended %[6]s ;;
-'') unended %[7]s ;; # it is about to say that it has begun
-esac
-cat "$run.out"
-cat "$run.err" >&2
-exit "$state"
-`, shell.Quote(l.path+".runs/"+id), unended, exitUnended, whenRunning, NotBegun, Killed, Running)
+	return killFunction + shell.Set("run", l.path+".runs/"+id, "kill", strconv.FormatBool(kill), "unended", unended, "code", strconv.Itoa(exitUnended),
+		"not_begun", NotBegun, "killed", Killed, "running", Running) + outcomeScript
 }
 
 // Fenced reports whether err means that a script did not run because the lock's fencing token has
@@ -497,3 +422,9 @@ func (c *Client) holdError(session *gossh.Session, cmd Command, r *request, stdo
 	}
 	return &ExitError{Host: c.Host(), Command: cmd.label(), ExitCode: code, Stderr: errOut}
 }
+
+//go:embed hold.sh
+var holdScript string
+
+//go:embed outcome.sh
+var outcomeScript string

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	_ "embed"
 	"fmt"
 	"io"
 	"path"
@@ -84,27 +85,9 @@ const resumeBlock = 4 << 20
 // The script copies each file instead of renaming it, because the SFTP server of a lost connection
 // may keep the old file open for hours. That server could still write to the file, and Linux
 // refuses to execute a file that is open for writing.
-const resumeScript = `umask 077
-for file in %s; do
-	for dir in %s; do
-		old=$dir/${file##*/}
-		[ -O "$dir" ] && [ ! -L "$dir" ] && [ -f "$old" ] || continue
-		[ "$old" = "$file" ] || [ ! -e "$file" ] || continue
-		cp -- "$old" "$file.copy" || rm -f -- "$file.copy"
-		rm -f -- "$old"
-		mv -- "$file.copy" "$file" || continue
-		printf found
-		size=$(stat -c %%s -- "$file") block=0
-		while [ "$((block * %[3]d))" -lt "$size" ]; do
-			sum=$(dd if="$file" bs=%[3]d skip="$block" count=1 iflag=fullblock status=none | sha256sum)
-			printf ' %%s' "${sum%%%% *}"
-			block=$((block + 1))
-		done
-		break
-	done
-	echo
-done
-`
+//
+//go:embed resume.sh
+var resumeScript string
 
 // resume finds partial files that interrupted uploads left on the host. It advances each affected
 // upload past the bytes that the host already has.
@@ -125,7 +108,8 @@ func (c *Client) resume(ctx context.Context, label string, files []*outgoing) er
 	for _, f := range files {
 		paths = append(paths, f.Path)
 	}
-	result, err := c.Run(ctx, Command{Label: label, Script: fmt.Sprintf(resumeScript, shell.Join(paths...), shell.Join(dirs...), resumeBlock)})
+	script := shell.Set("dirs", strings.Join(dirs, "\n"), "size_of_block", fmt.Sprint(resumeBlock)) + "set -- " + shell.Join(paths...) + "\n" + resumeScript
+	result, err := c.Run(ctx, Command{Label: label, Script: script})
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package hostapply
 
 import (
 	"context"
+	_ "embed"
 	"fmt"
 
 	"github.com/kinstall/kinstall/plan/fact"
@@ -30,20 +31,8 @@ func Directory(ctx context.Context, t *step.Task, d resource.Directory) (fact.Re
 // that is given as a number, because a number stands for an account that no longer exists.
 func ChangeOwnerScript(d resource.Directory) string {
 	own := d.Own()
-	return fmt.Sprintf(`dir=%[1]s user=%[2]s group=%[3]s unit=%[4]s
-case $group in *[!0-9]*) getent group "$group" >/dev/null || groupadd --system "$group" ;; esac
-case $user in *[!0-9]*) getent passwd "$user" >/dev/null || useradd --system --gid "$group" --home-dir "$dir" --no-create-home --shell /usr/sbin/nologin "$user" ;; esac
-case $(systemctl show --property ActiveState --value -- "$unit") in
-active)
-	pid=$(systemctl show --property MainPID --value -- "$unit")
-	if [ "$(stat -c %%U -- "/proc/$pid")" != "$user" ]; then systemctl stop -- "$unit"; fi ;;
-activating|reloading|deactivating) systemctl stop -- "$unit" ;;
-esac
-directory "$dir"
-find "$dir" -mindepth 1 ! \( -user "$user" -group "$group" \) -exec chown -h -- "$user:$group" {} +
-%[6]schown -- "$user:$group" "$dir"
-chmod -- %04[5]o "$dir"
-`, shell.Quote(d.Path), shell.Quote(own.Owner), shell.Quote(own.Group), shell.Quote(d.Unit), own.Mode, labelScript(d))
+	return shell.Set("dir", d.Path, "user", own.Owner, "group", own.Group, "unit", d.Unit) + changeOwnerScript + labelScript(d) +
+		fmt.Sprintf("chown -- \"$user:$group\" \"$dir\"\nchmod -- %04o \"$dir\"\n", own.Mode)
 }
 
 // labelScript returns a script that sets the SELinux context of a data directory. The SELinux
@@ -55,3 +44,6 @@ func labelScript(d resource.Directory) string {
 	}
 	return service.AlikeScript(d.Path, d.Like) + "relabel -R \"$dir\"\n"
 }
+
+//go:embed change_owner.sh
+var changeOwnerScript string

@@ -2,6 +2,7 @@ package hostapply
 
 import (
 	"context"
+	_ "embed"
 	"fmt"
 	"maps"
 	"slices"
@@ -41,7 +42,7 @@ func firewalldReload(state fact.State) string {
 	return before.String() + `rules4=$(iptables-save 2>/dev/null) || rules4=
 rules6=$(ip6tables-save 2>/dev/null) || rules6=
 firewall-cmd --reload >/dev/null
-` + after.String() + restoreChainsScript
+` + after.String() + shell.Set("own", "("+ClusterChains+")-") + restoreChainsScript
 }
 
 // restoreChainsScript restores the iptables chains of the Kubernetes components from the
@@ -51,21 +52,9 @@ firewall-cmd --reload >/dev/null
 // The script restores nothing if the components have already added their rules again, or if this
 // version of iptables misreads kube-router's rules. The components then recreate the chains
 // themselves.
-const restoreChainsScript = `own='(` + ClusterChains + `)-'
-for program in iptables ip6tables; do
-	rules=$rules4
-	if [ "$program" = ip6tables ]; then rules=$rules6; fi
-	printf '%s\n' "$rules" | grep -E "^-A $own" >/dev/null || continue
-	if "$program-save" | grep -E "^-A $own" >/dev/null; then continue; fi
-	case $rules in *:KUBE-ROUTER-*) case $("$program" -V) in *' v1.8.'[0-7]' (nf_tables)') continue ;; esac ;; esac
-	printf '%s\n' "$rules" | awk -v own="$own" '
-		/^[*]/ { table = $0 }
-		/^([*]|COMMIT$)/ || $0 ~ "^(:|-A )" own { print; next }
-		$0 ~ "^-A (PREROUTING|INPUT|FORWARD|OUTPUT|POSTROUTING) (.* )?-[jg] " own "[^ \"]*$" {
-			print "-I " $2 " " (++position[table $2]) substr($0, length($2) + 4)
-		}' | "$program-restore" -w --noflush
-done
-`
+//
+//go:embed restore_chains.sh
+var restoreChainsScript string
 
 // FirewalldZone writes kinstall's firewalld zone and policy files, and reloads firewalld. If
 // firewalld rejects the files, it removes them and fails, because invalid files would prevent

@@ -155,16 +155,9 @@ rm -rf -- /var/lib/kinstall
 // uses. It also deletes the saved copies of the cluster's files, and lists these files as created
 // by kinstall. A later reset then removes the cluster instead of restoring kubeadm's.
 func FinalizeScript(files []string, etcdDataDir string) string {
-	return fmt.Sprintf(`for file in %[1]s; do
-	grep -rqsF -- "$file" %[2]s || rm -f -- "$file"
-done
-originals=%[3]s
-temporary "$originals"; tmp=$made
-data=%[4]s awk -F '\t' -v OFS='\t' '
-	($1 == "file" || $1 == "directory") && ($2 ~ /^\/(etc\/kubernetes|var\/lib\/kubelet)(\/|$)/ || $2 == ENVIRON["data"]) { $3 = "none" }
-	{ print }' "$originals/list" >"$tmp"
-sync -- "$tmp"; mv -fT -- "$tmp" "$originals/list"; sync -- "$originals"
-tmp=
-rm -rf -- "$originals/files/etc/kubernetes" "$originals/files/var/lib/kubelet" /var/lib/kinstall/backup/etc/kubernetes
-`, shell.Join(files...), plan.ManifestDirectory, path.Dir(fact.OriginalsPath), shell.Quote(etcdDataDir))
+	return shell.Set("manifests", plan.ManifestDirectory, "originals", path.Dir(fact.OriginalsPath), "data", etcdDataDir) +
+		"set -- " + shell.Join(files...) + "\n" + finalizeScript
 }
+
+//go:embed finalize.sh
+var finalizeScript string

@@ -3,9 +3,11 @@ package restore
 
 import (
 	"context"
+	_ "embed"
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 
 	"github.com/kinstall/kinstall/plan"
@@ -63,19 +65,8 @@ func (ap *Appliers) sendSnapshot(ctx context.Context, t *step.Task, s resource.S
 // directory into place. If the script is killed between the two moves, the etcd member has no data.
 // The next run detects this and restores the snapshot again.
 func (ap *Appliers) EtcdRestore(ctx context.Context, t *step.Task, r resource.EtcdRestore) (fact.Record, error) {
-	unit := shell.Quote(resource.ID(plan.EtcdUnit).Name())
-	return fact.Record{}, t.Machine.Script(ctx, t.Label, fmt.Sprintf(`if [ ! -d %[2]s/member ]; then echo %[2]s" no longer exists" >&2; exit %[5]d; fi
-if systemctl cat -- %[1]s >/dev/null 2>&1; then
-	systemctl stop -- %[1]s
-	systemctl reset-failed -- %[1]s 2>/dev/null || true
-fi
-aside=%[4]s
-while [ -e "$aside" ]; do aside=$aside+; done # left by a run that was killed
-if [ -e %[3]s/member ]; then mv -T -- %[3]s/member "$aside"; fi
-mv -T -- %[2]s/member %[3]s/member
-rm -rf -- %[2]s
-sync -- %[3]s
-`, unit, shell.Quote(r.Ready()), shell.Quote(r.Directory), shell.Quote(r.Aside()), fleet.ExitStale))
+	return fact.Record{}, t.Machine.Script(ctx, t.Label, shell.Set("unit", resource.ID(plan.EtcdUnit).Name(), "ready", r.Ready(), "data", r.Directory,
+		"aside", r.Aside(), "stale", strconv.Itoa(fleet.ExitStale))+replaceDataScript)
 }
 
 // WorkloadRestart restarts the workloads whose pods were created before the current CA. It
@@ -104,3 +95,6 @@ func (ap *Appliers) WorkloadRestart(ctx context.Context, t *step.Task, _ resourc
 	}
 	return fact.Record{}, errors.Join(failures...)
 }
+
+//go:embed replace_data.sh
+var replaceDataScript string

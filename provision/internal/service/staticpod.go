@@ -1,6 +1,7 @@
 package service
 
 import (
+	_ "embed"
 	"fmt"
 	"slices"
 
@@ -35,22 +36,7 @@ const oldPodTimeout = 40
 // The script considers only pods that have a directory in this host's /var/log/pods. Other hosts
 // may run as containers on the same machine, and the processes of their pods are visible too.
 func FindOldPodScript(p resource.StaticPod, system string) string {
-	return fmt.Sprintf(`# Find the running pod's cgroup, which is the parent of its container's cgroup.
-pod=
-for old in $(pidof %[1]s 2>/dev/null || true); do
-	if [ -n "$pod" ] || ! [ -r %[2]s/proc/"$old"/cgroup ]; then continue; fi
-	while IFS=: read -r id controllers cgroup; do
-		case $cgroup in *kubepods*/*) ;; *) continue ;; esac
-		for logs in %[2]s/var/log/pods/*_%[1]s-*_*; do
-			# The cgroup's name ends with the pod UID (cgroupfs driver), or with UID.slice (systemd driver).
-			case ${cgroup%%/*}/ in *pod"${logs##*_}"/ | *pod"${logs##*_}".slice/) ;; *) continue ;; esac
-			for at in "$controllers" "${controllers#name=}" ''; do
-				if [ -z "$pod" ] && [ -d %[2]s/sys/fs/cgroup/"$at${cgroup%%/*}" ]; then pod=%[2]s/sys/fs/cgroup/$at${cgroup%%/*}; fi
-			done
-		done
-	done < %[2]s/proc/"$old"/cgroup
-done
-`, shell.Quote(p.Name), system)
+	return shell.Set("pod_name", p.Name, "system", system) + findOldPodScript
 }
 
 // ReplacePodScript returns a script that waits for the old pod to end, and then makes the kubelet
@@ -117,3 +103,6 @@ func RestartPodScript(p resource.StaticPod, pid string) string {
 esac
 `, shell.Quote(p.Name), pid, oldPodTimeout*10)
 }
+
+//go:embed find_old_pod.sh
+var findOldPodScript string

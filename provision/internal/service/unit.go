@@ -3,6 +3,7 @@
 package service
 
 import (
+	_ "embed"
 	"fmt"
 	"path"
 	"slices"
@@ -70,22 +71,7 @@ func DisableScript(unit string) string {
 // start fails, the old unit may be blocking the port, so the script signals the old unit and tries
 // once more. If the second start fails too, the script restarts the old unit and fails.
 func ReplaceScript(start, unit string, old resource.Replaced) string {
-	return fmt.Sprintf(`start() {
-%[1]s}
-quit() {
-	if systemctl is-active --quiet -- %[2]s; then systemctl kill --kill-who=main --signal=%[3]s -- %[2]s; fi
-}
-if (start); then
-	quit
-else
-	quit
-	if ! (start); then
-		systemctl stop -- %[4]s
-		systemctl restart -- %[2]s
-		exit 1
-	fi
-fi
-`, start, shell.Quote(old.Unit), shell.Quote(old.Quit), shell.Quote(unit))
+	return "start() {\n" + start + "}\n" + shell.Set("old_unit", old.Unit, "quit_signal", old.Quit, "new_unit", unit) + replaceScript
 }
 
 // These scripts stop Docker's containers before a restart of Docker, and start them again
@@ -129,3 +115,6 @@ func DaemonReloadForDropIn(file string) string {
 	unit := shell.Quote(strings.TrimSuffix(path.Base(path.Dir(file)), ".d"))
 	return fmt.Sprintf("if [ -L /run/systemd/units/invocation:%s ]; then place; systemctl daemon-reload; fi\n", unit)
 }
+
+//go:embed replace.sh
+var replaceScript string

@@ -26,31 +26,11 @@ const (
 //go:embed functions.sh
 var functions string
 
-const inspection = `
-PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/sbin
-uname -n | record hostname -
-ip -o address 2>/dev/null | record output ` + convert.Addresses + `
-endpoint=$(sed -n 's|^ *server: https://\([^:/]*\).*|\1|p' "$root/etc/kubernetes/admin.conf" 2>/dev/null | head -n 1)
-[ -z "$endpoint" ] || timeout 10 getent ahosts -- "$endpoint" | cut -d ' ' -f 1 | record output ` + convert.EndpointAddresses + `
-for unit in kubelet containerd; do
-	pid=$(systemctl show --property=MainPID --value "$unit.service" 2>/dev/null) || continue
-	p=$root/proc/$pid
-	[ "${pid:-0}" != 0 ] && [ -e "$p/cmdline" ] || continue
-	record args "$unit" <"$p/cmdline"
-	record env "$unit" <"$p/environ"
-	case $unit in
-	containerd)
-		"$p/exe" config default 2>/dev/null | record output ` + convert.ContainerdDefaults + `
-		grep -qs '^LimitNOFILE=' "$root"/etc/systemd/system/containerd.service.d/*.conf ||
-			grep -s '^LimitNOFILE=' "$root$(systemctl show --property=FragmentPath --value containerd.service)" | record output ` + convert.ContainerdLimit + `
-		runc --version 2>/dev/null | record output ` + convert.RuncVersion + ` ;;
-	esac
-done
-"$root/opt/cni/bin/bridge" </dev/null 2>&1 | record output ` + convert.CNIVersion + `
-for comm in $(grep -lsE '^(kube-apiserver|kube-controller|kube-scheduler|etcd)$' "$root"/proc/[0-9]*/comm); do
-	cat "${comm%/comm}/cmdline" 2>/dev/null | record command -
-done
-`
+var inspection = shell.Set("addresses", convert.Addresses, "endpoint_addresses", convert.EndpointAddresses, "containerd_defaults", convert.ContainerdDefaults,
+	"containerd_limit", convert.ContainerdLimit, "runc_version", convert.RuncVersion, "cni_version", convert.CNIVersion) + inspectScript
+
+//go:embed inspect.sh
+var inspectScript string
 
 type machine struct {
 	connection Connection
