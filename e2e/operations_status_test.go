@@ -175,7 +175,7 @@ func statusDNSRBAC(t *testing.T, w *world) {
 }
 
 func statusNoTunnel(t *testing.T, w *world) {
-	w.ssh(t, "master", "sed -i '1i AllowTcpForwarding no' /etc/ssh/sshd_config && systemctl reload ssh")
+	w.ssh(t, "master", reloadingSSHD("sed -i '1i AllowTcpForwarding no' /etc/ssh/sshd_config && systemctl reload ssh"))
 	var status result
 	eventually(t, 30*time.Second, "sshd has reloaded", func() string {
 		if status = w.run(t, "status", w.inventory); status.code != 1 {
@@ -184,7 +184,7 @@ func statusNoTunnel(t *testing.T, w *world) {
 		return ""
 	})
 	plan := w.run(t, "plan", w.inventory)
-	w.ssh(t, "master", "sed -i 1d /etc/ssh/sshd_config && systemctl reload ssh")
+	w.ssh(t, "master", reloadingSSHD("sed -i 1d /etc/ssh/sshd_config && systemctl reload ssh"))
 	t.Logf("status: %s", status)
 	if !strings.HasPrefix(status.stdout, "unknown: ") || strings.Contains(status.stdout, "critical") || strings.Contains(status.stdout, "error:") {
 		t.Error("status must report unknown, and no defect")

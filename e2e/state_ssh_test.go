@@ -68,12 +68,19 @@ func (s *sshState) root(t *testing.T, command string) string {
 
 var fixCommand = regexp.MustCompile(`(?m)^ *(sed -i .* && systemctl reload ssh)$`)
 
+// reloadingSSHD wraps a command that reloads sshd. sshd refuses connections for a moment, so the
+// result waits until sshd listens on new sockets.
+func reloadingSSHD(command string) string {
+	return `sockets() { ss -Hltnep | grep sshd | grep -o 'ino:[0-9]*'; }; old=$(sockets); ` + command +
+		` && for _ in $(seq 100); do if sockets | grep -qvxF "$old"; then break; fi; sleep 0.1; done`
+}
+
 func (s *sshState) hardened(t *testing.T) {
-	s.ssh(t, "taishan", "printf 'AllowTcpForwarding no\nMaxSessions 2\n' >/etc/ssh/sshd_config.d/hardening.conf; systemctl reload ssh")
+	s.ssh(t, "taishan", reloadingSSHD("printf 'AllowTcpForwarding no\nMaxSessions 2\n' >/etc/ssh/sshd_config.d/hardening.conf; systemctl reload ssh"))
 	r := s.run(t, "plan", "-no-pager", s.inventory)
 	fails(t, r, 1, "AllowTcpForwarding no", "MaxSessions 2", "/etc/ssh/sshd_config.d/hardening.conf:2")
 	for _, command := range fixCommand.FindAllStringSubmatch(r.stdout, -1) {
-		s.ssh(t, "taishan", command[1])
+		s.ssh(t, "taishan", reloadingSSHD(command[1]))
 	}
 	s.mustRun(t, "plan", "-no-pager", s.inventory)
 }
@@ -169,7 +176,7 @@ func (s *sshState) address(t *testing.T) {
 }
 
 func (s *sshState) hardenedLater(t *testing.T) {
-	s.root(t, "echo 'AllowTcpForwarding no' >/etc/ssh/sshd_config.d/hardening.conf; systemctl reload ssh")
+	s.root(t, reloadingSSHD("echo 'AllowTcpForwarding no' >/etc/ssh/sshd_config.d/hardening.conf; systemctl reload ssh"))
 	r := s.as(t, "apply", "-yes", s.inventory)
 	fails(t, r, 1, "AllowTcpForwarding no", "systemctl reload ssh")
 	if r.elapsed > time.Minute {
