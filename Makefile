@@ -93,8 +93,8 @@ test: build ## run unit and integration tests, and the main path of every comman
 	if . .ci/go-toolchain && bin/lab components -programs '$(PROGRAMS)'; then \
 		export KINSTALL_ETCD='$(PROGRAMS)/etcd' KINSTALL_KUBE_APISERVER='$(PROGRAMS)/kube-apiserver' KINSTALL_COREDNS='$(PROGRAMS)/coredns'; \
 	fi; \
-	$(TEST) -timeout 30m -skip '^TestAddonsWithAPIServer$$' $$(go list ./... | grep -v '/e2e$$') | $(REPORT)
-	export KINSTALL_TESTS=addons; $(TEST) -timeout 60m -count 1 -run '^TestAddonsWithAPIServer$$' ./provision | $(REPORT)
+	$(TEST) -timeout 30m -skip 'WithAPIServer$$' $$(go list ./... | grep -v '/e2e$$') | $(REPORT)
+	export KINSTALL_TESTS=addons; $(TEST) -timeout 60m -count 1 -run 'WithAPIServer$$' ./provision | $(REPORT)
 	@# The end-to-end tests measure durations, so they run alone.
 	$(TEST) -timeout 60m -count 1 ./e2e | $(REPORT) -v
 
@@ -222,13 +222,14 @@ $(GOLANGCI):
 .PHONY: bench
 bench: export KINSTALL_TESTS = bench
 bench: build ## measure a plan of 5,000 hosts, installation time against kubeadm, a rolling update, adding a worker, an upgrade, and each pod network's throughput (45 minutes)
-	$(GO) test -run '^$$' -bench Plan ./plan
+	$(GO) test -run '^$$' -bench 'Plan|Analysis' ./plan ./plan/internal/workload
 	$(E2E) -run '^TestBenchmark' ./provision/ssh
 	$(E2E) -run '^TestBenchmark' ./e2e
 
 .PHONY: minor
 minor: ## prepare a new minor version: make minor KUBERNETES=1.38.0 ETCD=3.7.5
 	$(GO) test -timeout 2h -count 1 -run '^TestFlags$$' ./e2e/components -update $(addprefix -kubernetes=,$(KUBERNETES)) $(addprefix -etcd=,$(ETCD))
+	$(GO) test -count 1 -run '^TestAdditions$$' ./plan/internal/upgrade $(addprefix -kubernetes=,$(KUBERNETES))
 	$(GO) test -run '^(TestReleasesAreComplete|TestRemovedFlags)$$' ./plan/inventory
 
 .PHONY: outdated

@@ -17,7 +17,7 @@ host "songshan" {
 `
 
 // TestHostsAndVersions is a short version of TestHosts and TestUpgrade. It adds a worker, upgrades
-// both hosts by one minor version, and removes the worker.
+// both hosts by one minor version, undoes the upgrade, and removes the worker.
 func TestHostsAndVersions(t *testing.T) {
 	buildPrevious(t)
 	w := newWorld(t, "e2e-living", kubernetes("single")...)
@@ -110,14 +110,12 @@ func TestHostsAndVersions(t *testing.T) {
 				t.Errorf("nodes are still cordoned: %s", cordoned)
 			}
 		}},
-		{"and none less", func(t *testing.T) {
+		{"the upgrade is undone", func(t *testing.T) {
+			w.mustKubectl(t, "create", "configmap", "after-the-upgrade")
 			w.edit(t, fmt.Sprintf("%q", next), fmt.Sprintf("%q", previous))
-			r := w.run(t, "apply", "-yes", w.inventory)
-			if said := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.code != 1 || !strings.Contains(said, "Kubernetes can't be downgraded to an earlier minor version") {
-				t.Errorf("%s", r)
-			}
-			w.edit(t, fmt.Sprintf("%q", previous), fmt.Sprintf("%q", next))
-			nodes(t, next, "songshan", "taishan")
+			applied(t, "downgraded")
+			nodes(t, previous, "songshan", "taishan")
+			w.mustKubectl(t, "get", "configmap", "after-the-upgrade")
 		}},
 		{"a pool has settings of its own, and a host in it", func(t *testing.T) {
 			const alone, pool = "  pool    = \"spare\"\n\n  kubelet {\n    settings = { containerLogMaxFiles = 8 }\n  }\n", `
@@ -176,7 +174,7 @@ pool "spare" {
 		{"the worker leaves", func(t *testing.T) {
 			w.edit(t, songshan, "")
 			applied(t, "removed")
-			nodes(t, next, "taishan")
+			nodes(t, previous, "taishan")
 			if left := w.ssh(t, "songshan", "pidof kubelet kube-proxy containerd || true; ls /usr/local/bin/kubelet /etc/kubernetes/kubelet.conf 2>/dev/null || true"); left != "" {
 				t.Errorf("left on the worker: %s", left)
 			}

@@ -18,6 +18,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/internal/rolling"
 	"github.com/kinstall/kinstall/plan/internal/upgrade"
+	"github.com/kinstall/kinstall/plan/internal/workload"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/plan/rollout"
@@ -36,6 +37,12 @@ type Checksum = component.Checksum
 
 // Release is one file that kinstall downloads: software or an image archive.
 type Release = component.Release
+
+// WorkloadEffect is the worst effect of a plan on one of the user's workloads.
+type WorkloadEffect = workload.Effect
+
+// Reversibility says whether a minor upgrade can be undone.
+type Reversibility = upgrade.Reversibility
 
 // Departure is a host that is being removed from the cluster.
 type Departure = model.Departure

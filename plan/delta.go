@@ -9,6 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/addon"
 	"github.com/kinstall/kinstall/plan/internal/apply"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -39,6 +40,8 @@ type Delta struct {
 	Leaving []Departure
 	// Turns lists the rolling updates. Each Turn updates one service on one host.
 	Turns []Turn
+	// Workloads lists the effects of drains and reboots on the user's applications, the worst first.
+	Workloads []WorkloadEffect
 
 	details apply.Delta // the planner's result; the fields above replace their counterparts in it
 }
@@ -46,7 +49,7 @@ type Delta struct {
 func (p *Plan) delta(d *apply.Delta) *Delta {
 	exported := &Delta{
 		Plan: p, Observed: d.Observed, Items: d.Items, Unreachable: d.Unreachable, Later: d.Later, Problems: d.Problems, Risks: d.Risks,
-		Disruptions: d.Disruptions, Health: d.Health, BlockedAddons: d.BlockedAddons, Upgrade: d.Upgrade, Leaving: d.Leaving, Turns: d.Turns, details: *d,
+		Disruptions: d.Disruptions, Health: d.Health, BlockedAddons: d.BlockedAddons, Upgrade: d.Upgrade, Leaving: d.Leaving, Turns: d.Turns, Workloads: d.Workloads, details: *d,
 	}
 	exported.details.Items = nil
 	return exported
@@ -58,6 +61,7 @@ func (d *Delta) current() *apply.Delta {
 	c.View = model.View{Plan: d.Plan.index(), Observed: d.Observed, Unreachable: d.Unreachable, Leaving: d.Leaving}
 	c.Findings = model.Findings{Problems: d.Problems, Risks: d.Risks, Health: d.Health}
 	c.Items, c.Later, c.Disruptions, c.BlockedAddons, c.Upgrade, c.Turns = d.Items, d.Later, d.Disruptions, d.BlockedAddons, d.Upgrade, d.Turns
+	c.Workloads = d.Workloads
 	return &c
 }
 
@@ -85,6 +89,9 @@ func (d *Delta) Destructive() []DestructiveChange {
 	})
 	return all
 }
+
+// NodeChecks returns the user's checks that run before or after the maintenance of each node.
+func (d *Delta) NodeChecks() []*inventory.NodeCheck { return d.current().NodeChecks() }
 
 // InterruptedLeases returns the names of the leader election Leases that can't be renewed while
 // this delta makes the API unavailable.

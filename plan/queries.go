@@ -8,7 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/etcd"
 	"github.com/kinstall/kinstall/plan/internal/health"
 	"github.com/kinstall/kinstall/plan/internal/keys"
-	"github.com/kinstall/kinstall/plan/internal/upgrade"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -62,9 +62,11 @@ func (p *Plan) StoredQueries(observed Observed) []fact.Query {
 	return p.planner().StoredQueries(p.index(), observed)
 }
 
-// LaterQueries returns the cluster queries that only a minor upgrade of Kubernetes needs. Call it
-// after the hosts were observed, because it needs their versions.
-func (p *Plan) LaterQueries(o Observed) []fact.Query { return upgrade.Queries(p.index(), o) }
+// LaterQueries returns the cluster queries that only a minor upgrade or the maintenance of nodes
+// needs. Call it after the hosts and the cluster were observed.
+func (p *Plan) LaterQueries(o Observed) []fact.Query {
+	return p.planner().LaterQueries(model.View{Plan: p.index(), Observed: o, Leaving: p.Departures(o)})
+}
 
 // HistoryQueries returns the query that reads the snapshot counters from etcd. It returns nil if no
 // host has a counter to compare them with.

@@ -61,7 +61,7 @@ func TestRebootOrder(t *testing.T) {
 	d := upgradable(36, 3)
 	d.workers = 4
 	w := living(t, loadDraft(t, d))
-	const old, open = " 2026-01-01T00:00:00Z", " 2026-05-01T00:00:00Z"
+	const old, open = " 2026-01-01T00:00:00Z", " 2026-05-31T00:00:00Z"
 	all := func(line string, others map[string][]string) map[string][]string {
 		answers := map[string][]string{}
 		for name := range w.hosts {
@@ -93,6 +93,12 @@ func TestRebootOrder(t *testing.T) {
 			want: "master-1"},
 		"resumed batch": {answers: all("record done"+open, map[string][]string{"worker-1": {"record begun" + open + " now"}, "worker-2": {"record begun" + open + " before"}, "worker-3": {"record pending" + open}}),
 			want: "worker-1+worker-2~ worker-3"},
+		"a finished host needs a reboot again": {options: RebootOptions{IfRequired: true}, want: "worker-0 master-0~",
+			answers: all("record done"+open, map[string][]string{"worker-0": {"record done" + open, "required why"}, "master-0": {"record pending" + open}})},
+		"a rebooted host needs a reboot again": {options: RebootOptions{IfRequired: true}, answers: map[string][]string{"worker-0": {"record begun" + open + " before", "required why"}}, want: "worker-0"},
+		"an expired run":                       {answers: all("record done"+old, map[string][]string{"master-0": {"record pending" + old}}), want: whole},
+		"an expired run left a host out of service": {options: RebootOptions{IfRequired: true}, want: "worker-1~",
+			answers: all("record pending"+old, map[string][]string{"worker-1": {"record begun" + old + " before"}})},
 		"limited to a finished host": {options: RebootOptions{Hosts: []string{"worker-0"}}, answers: all("record pending"+open, map[string][]string{"worker-0": {"record done" + open}}),
 			want: "worker-0"},
 	} {
@@ -164,6 +170,10 @@ func TestRebootWarningsAndProblems(t *testing.T) {
 			o.Cluster.Put(fact.Key{Kind: fact.KindNode, Name: "worker-0"}, fact.Node{Exists: true, Ready: true, Pods: []fact.NodePod{pod}})
 		}
 	}
+	onWorker := func(key fact.Key, answer any) func(Observed) {
+		return func(o Observed) { o.Hosts["worker-0"].Facts.Put(key, answer) }
+	}
+	kubelet := fact.Key{Kind: fact.KindUnit, Name: KubeletUnit}
 	for _, c := range []struct {
 		installed, planned draft
 		limit              []string
@@ -181,6 +191,11 @@ func TestRebootWarningsAndProblems(t *testing.T) {
 		{installed: ha, planned: ha, edit: pods(fact.NodePod{Namespace: "a", Name: "b", Bare: true}), want: "problem: worker-0 can't be drained"},
 		{installed: ha, planned: ha, edit: pods(fact.NodePod{Namespace: "a", Name: "b", Budget: "c"}), want: "warning: worker-0 the disruption budget c"},
 		{installed: ha, planned: ha, edit: pods(fact.NodePod{Namespace: "a", Name: "b", EmptyDir: true}), want: "deletes the emptyDir volumes of a/b"},
+		{installed: ha, planned: ha, edit: onWorker(kubelet, fact.Unit{LoadState: "loaded", ActiveState: "active", UnitFileState: "disabled"}),
+			want: "problem: worker-0 may not come back from a reboot: kubelet.service: not enabled at boot"},
+		{installed: ha, planned: ha, edit: onWorker(fact.Key{Kind: fact.KindFile, Name: "/usr/local/bin/kubelet"}, fact.File{}), want: "problem: worker-0 may not come back from a reboot: kubelet"},
+		{installed: ha, planned: ha, edit: onWorker(kubelet, fact.Unit{LoadState: "loaded", ActiveState: "failed", UnitFileState: "enabled"}), want: "warning: (cluster) the inventory has"},
+		{installed: ha, planned: ha, edit: func(o Observed) { o.Cluster.Put(fact.Key{Kind: fact.KindPlacement}, fact.Placement{Err: "timeout"}) }, want: "problem: (cluster) can't check the effect on workloads: timeout"},
 		{installed: ha, planned: ha, down: "master-2", want: "problem: master-0 can't be rebooted while master-2 is unreachable"},
 	} {
 		w := living(t, loadDraft(t, c.installed))
@@ -198,7 +213,7 @@ func TestRebootWarningsAndProblems(t *testing.T) {
 		for _, p := range delta.Destructive() {
 			fmt.Fprintln(&said, "warning:", p.Summary)
 		}
-		if !strings.Contains(said.String(), c.want) {
+		if !strings.Contains(said.String(), c.want) || len(delta.Problems) > 0 && strings.HasPrefix(c.want, "warning: (cluster)") {
 			t.Errorf("the plan lacks %q:\n%s", c.want, said.String())
 		}
 	}

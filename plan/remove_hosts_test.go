@@ -153,6 +153,17 @@ func TestHostRemovalOrder(t *testing.T) {
 	}
 }
 
+func TestLastWorkerIsDrainedBeforeDNSIsScaledDown(t *testing.T) {
+	d := draft{masters: 1, workers: 1, runtime: "containerd", network: "\"routes\" {}", balancers: 1}
+	old := compileWith(t, loadDraft(t, d), modelCA())
+	d.workers = 0
+	next := compileWith(t, loadDraft(t, d), modelCA())
+	_, steps := leavingSteps(t, next.Diff(departed(old, next)))
+	if !waitsFor(steps, NewStepID(Cluster, component.DNSDeployment), NewStepID(Cluster, resource.Drain{Node: "worker-0"}.ID()), map[StepID]bool{}) {
+		t.Error("the drain may find the last replica of CoreDNS on its node")
+	}
+}
+
 // A removed host's services stop only after its node is drained. This must also be true if no other
 // host has a change.
 func TestHostRemovalWithoutOtherChanges(t *testing.T) {

@@ -18,6 +18,9 @@ func (d *Delta) Redactor() func(text string) string {
 			known.AddCredentials(content)
 		}
 	}
+	for _, c := range d.NodeChecks() {
+		add(c.Run)
+	}
 	for _, item := range d.Items {
 		switch r := item.Step.Resource.(type) {
 		case resource.Object:

@@ -97,7 +97,7 @@ func newSimRun(t *rapid.T, w *world, delta *Delta) *simRun {
 		}
 		if n.Turn != nil {
 			r.byName[n.name()] = n
-			members = append(members, rollout.Member{Name: n.name(), Group: n.Turn.Group, Down: n.Turn.Down, Unchanged: n.Turn.Unchanged, Inconclusive: n.Turn.Inconclusive})
+			members = append(members, rollout.Member{Name: n.name(), Group: n.Turn.Group, Down: n.Turn.Down, Unchanged: n.Turn.Unchanged, Inconclusive: n.Turn.Inconclusive, Batch: n.Turn.Batch})
 		}
 	}
 	r.turns = rollout.New(Groups(r.inv), members)

@@ -40,6 +40,7 @@ type world struct {
 	noQuorum   bool              // etcd reports that it has no quorum
 	// The field deprecated holds each API server's report of deprecated APIs, by host. The field
 	// pods holds the pods on each node.
+	additions  fact.Additions
 	deprecated map[string]fact.Deprecated
 	pods       map[string][]fact.NodePod
 	// If the callback "started" is set, it is called each time a process starts.
@@ -406,6 +407,8 @@ func (w *world) observe(p *Plan) Observed {
 		switch node, err := observed.Cluster.Node(q.Name); {
 		case q.Kind == fact.KindDeprecated:
 			observed.Cluster.Put(q.Key(), w.deprecated[q.Name])
+		case q.Kind == fact.KindAdditions:
+			observed.Cluster.Put(q.Key(), w.additions)
 		case err == nil:
 			node.Pods = w.pods[q.Name]
 			observed.Cluster.Put(q.Key(), node)

@@ -105,6 +105,8 @@ func TestFailuresThatBreakPods(t *testing.T) {
 		{name: "CoreDNS forwards to itself", found: all(view(fact.PodView{API: fact.Answers, DNS: fact.Refuses}),
 			dns(fact.ClusterPod{Name: "a"}, fact.ClusterPod{Name: "b", Trouble: "crashes: [FATAL] plugin/loop: Loop (127.0.0.1:4 -> :53) detected for zone \".\""})),
 			want: "cluster DNS: none of its pods is ready: crashes: [FATAL] plugin/loop: Loop (127.0.0.1:4 -> :53) detected for zone \".\"", hint: "upstreams"},
+		{name: "a failed rollout of CoreDNS", found: dns(fact.ClusterPod{Name: "a", Template: "new", Trouble: "crashes"}, fact.ClusterPod{Name: "b", Template: "old", Ready: true}),
+			want: "cluster DNS: only its old pods are ready: a: crashes"},
 		{name: "one ready CoreDNS pod is enough", found: dns(fact.ClusterPod{Name: "a", Trouble: "x"}, fact.ClusterPod{Name: "b", Ready: true})},
 		{name: "a host that was not asked", found: all(node(fact.Node{Exists: true}), func(o Observed) { delete(o.Hosts, first) })},
 	} {

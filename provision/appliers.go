@@ -37,6 +37,7 @@ type parts struct {
 
 	checks      check.Checker
 	nodes       drain.Nodes
+	maintenance *drain.Maintenance
 	files       *transfer.Service
 	software    *software.Appliers
 	daemons     *daemons.Appliers
@@ -75,11 +76,12 @@ func (e *Executor) connect(delta *plan.Delta) {
 	}
 	api := &clusterapply.Appliers{Session: s, Nodes: nodes, WatchCrashes: cluster.WatchCrashes}
 	restorer := &restore.Appliers{Session: s, Files: files, Snapshots: e.Snapshots}
-	rebooter := &reboot.Appliers{Session: s, Checks: checks, Nodes: nodes, UpgradePackages: installer.UpgradePackages}
+	maintenance := &drain.Maintenance{Session: s}
+	rebooter := &reboot.Appliers{Session: s, Checks: checks, Nodes: nodes, Maintenance: maintenance, UpgradePackages: installer.UpgradePackages}
 	e.session, e.delta = s, delta
 	e.parts = parts{
 		checks: checks, nodes: nodes, files: files, software: installer, daemons: daemon, objects: addons,
-		predecessor: takeover,
+		maintenance: maintenance, predecessor: takeover,
 	}
 	e.parts.begin = func(ctx context.Context) error {
 		e.parts.reverts, e.parts.beforeChange = revert.New(e.Fleet, delta), reset.NewOriginals(s, delta.Originals()).Save

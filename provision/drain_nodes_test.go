@@ -5,7 +5,6 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -33,7 +32,7 @@ func (n *fakeNodes) Uncordon(_ context.Context, node, why string) error {
 	return nil
 }
 
-func (n *fakeNodes) Drain(ctx context.Context, node string, _ time.Duration, _ func(string)) error {
+func (n *fakeNodes) Drain(ctx context.Context, node string, _ func(string)) error {
 	n.checks.note("drain " + node)
 	if n.drains == nil {
 		return nil

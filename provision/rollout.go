@@ -85,6 +85,8 @@ func (r *run) endTurn(n *graphNode, c rollout.Command) {
 		case rollout.PutBack:
 			parts = RolledBack
 			err = &RolledBackError{Cause: err}
+		case rollout.Unrecorded:
+			parts = Finished
 		case rollout.Unrestored:
 			parts = RolledBack
 		}

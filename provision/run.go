@@ -81,12 +81,13 @@ func newRun(ctx context.Context, e *Executor) *run {
 		if t := n.turnPlan; t != nil {
 			n.turn, n.stages = &turn{node: n}, stages(n)
 			r.members[n.name()] = n
-			members = append(members, rollout.Member{Name: n.name(), Group: t.Group, Down: t.Down, Unchanged: t.Unchanged, Inconclusive: t.Inconclusive})
+			members = append(members, rollout.Member{Name: n.name(), Group: t.Group, Down: t.Down, Unchanged: t.Unchanged, Inconclusive: t.Inconclusive, Batch: t.Batch})
 		}
 	}
 	groups := plan.Groups(delta.Plan.Inventory)
 	for i := range groups {
 		groups[i].AtOnce = min(groups[i].AtOnce, e.Fleet.Options.Parallelism)
+		groups[i].Most = e.Fleet.Options.Parallelism
 	}
 	r.machine = rollout.New(groups, members)
 	return r

@@ -10,6 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/internal/check"
+	"github.com/kinstall/kinstall/provision/internal/drain"
 	"github.com/kinstall/kinstall/provision/internal/hostapply"
 	"github.com/kinstall/kinstall/provision/internal/rollback"
 )
@@ -104,6 +105,9 @@ func (r *run) changeMember(t *turn) error {
 		task, err := e.newTask(r.work, item)
 		t.started, t.before.Replaced = item.Step.ID() == member.Step.ID(), time.Now()
 		if err == nil && t.started {
+			if item.Step.Resource.ID() == plan.EtcdUnit && !t.node.turnPlan.Down && !keepsProcess(item) {
+				drain.Leadership(r.work, e.session, host, r.reporter(item))
+			}
 			err = e.parts.predecessor.Release(r.work, item, r.reporter(item))
 		}
 		if err == nil && item.Change.Action != resource.NoOp {
@@ -206,7 +210,7 @@ func (r *run) rollBack(t *turn) error {
 
 // record writes the result of a rolling update to the host's state file, after the
 // service has passed its health check. It then deletes the backups of secret files, which no
-// rollback needs any more.
+// rollback needs any more. After a node's maintenance, it also waits for the workloads.
 func (r *run) record(t *turn) error {
 	m, err := r.executor.Fleet.Connect(r.work, t.member().Step.Host)
 	if err != nil {
@@ -228,5 +232,12 @@ func (r *run) record(t *turn) error {
 	if err := m.Flush(r.work); err != nil {
 		return fmt.Errorf("the change is healthy, but could not be recorded: %w", err)
 	}
-	return rollback.RemoveSecretBackups(r.work, m, t.node.turnPlan.Kept)
+	if err := rollback.RemoveSecretBackups(r.work, m, t.node.turnPlan.Kept); err != nil {
+		return err
+	}
+	member := t.member()
+	if err := r.executor.parts.maintenance.End(r.work, member.Step.Host, *member.Step.Rollout, r.reporter(member)); r.ctx.Err() == nil {
+		return err
+	}
+	return nil // the run was interrupted, and the next one waits for the workloads
 }

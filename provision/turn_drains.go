@@ -47,18 +47,17 @@ func (r *run) undrain(t *turn) {
 // requires a drain. If the drain fails, drainNode uncordons the node.
 func (r *run) drainNode(t *turn) error {
 	member := t.member()
-	node := member.Step.Rollout.Evacuate
-	if node == "" {
-		return nil
+	e, report, node := r.executor, r.reporter(member), member.Step.Rollout.Evacuate
+	if err := e.parts.maintenance.Begin(r.work, member.Step.Host, *member.Step.Rollout, report); err != nil || node == "" {
+		return err
 	}
-	e, report := r.executor, r.reporter(member)
 	report("cordoning node " + node)
 	own, err := e.parts.nodes.Cordon(r.work, node, resource.CordonForTurn)
 	if err != nil {
 		return err
 	}
 	t.cordoned = own
-	if err := drain.Node(r.work, e.session, e.parts.nodes, node, 0, report); err != nil {
+	if err := drain.Node(r.work, e.session, e.parts.nodes, node, report); err != nil {
 		r.uncordon(t)
 		return err
 	}

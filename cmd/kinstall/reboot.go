@@ -26,9 +26,10 @@ balancers follow, one at a time. No change of the inventory is applied.
 Before a host reboots, the other hosts must be healthy. kinstall drains its
 node, and moves etcd's leadership and the VIP to other hosts. Afterwards, its
 services must be healthy and a new pod must start before the node is uncordoned.
+The next host waits until the workloads have recovered.
 
 A host that does not come back stops the run. To resume, run the same command
-again, on any workstation. No host is rebooted twice. See docs/guides/reboot.md.`,
+again within three days, on any workstation. See docs/guides/reboot.md.`,
 		UsageText: `
   kinstall reboot lab.hcl
   kinstall reboot lab.hcl -dry-run            only show the plan

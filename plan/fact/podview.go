@@ -24,6 +24,8 @@ type ClusterPod struct {
 	Name, Node string
 	Address    string // "" until its sandbox has started
 	Ready      bool
+	// Template identifies the pod template of a Deployment's pod.
+	Template string
 	// Trouble is why the pod has no address or is not ready, taken from its events and its log. It
 	// is "" if they give no reason.
 	Trouble string

@@ -9,6 +9,10 @@ import (
 // RebootPath is the file in which a host records its progress in the latest rolling reboot.
 const RebootPath = "/var/lib/kinstall/reboot"
 
+// MaintenanceExpires is how long after its start an interrupted maintenance is resumed. It covers a
+// weekend, and is shorter than the interval of a weekly job.
+const MaintenanceExpires = 72 * time.Hour
+
 // RebootStage is a host's progress in a rolling reboot.
 type RebootStage string
 

@@ -60,7 +60,8 @@ type Record struct {
 	// Digest identifies the desired state that kinstall last wrote. Each type of resource chooses
 	// its own format.
 	Digest string `json:"digest,omitempty"`
-	// Version is the installed version of an artifact, without the leading "v".
+	// Version is the installed version of an artifact, without the leading "v". For a control-plane
+	// host, it is the version from before a downgrade of Kubernetes, or "".
 	Version string `json:"version,omitempty"`
 	// Files maps each path of the resource to the hex SHA-256 of the content written there.
 	Files map[string]string `json:"files,omitempty"`

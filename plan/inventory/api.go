@@ -118,3 +118,6 @@ func MinorsBetween(from, to string) int { return upstream.MinorsBetween(from, to
 
 // CompareVersions orders two versions, as cmp.Compare does.
 func CompareVersions(a, b string) int { return upstream.CompareVersions(a, b) }
+
+// SupportsEtcd reports whether a supported version of Kubernetes works with a version of etcd.
+func SupportsEtcd(kubernetes, etcd string) bool { return upstream.EtcdFits(etcd, kubernetes) == nil }

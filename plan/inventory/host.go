@@ -68,6 +68,7 @@ type Host struct {
 	Kubelet *Kubelet
 	Runtime *Runtime
 	SSH     SSH
+	Batch   PoolBatch
 }
 
 // MachineName returns the hostname that the machine must have.

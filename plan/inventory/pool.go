@@ -15,7 +15,8 @@ import (
 // poolDecl is a pool block and its merged settings.
 type poolDecl struct {
 	nodeSettings
-	Name string
+	Name  string
+	Batch Batch
 
 	kubelet *Kubelet
 	runtime *Runtime
@@ -59,6 +60,9 @@ host "gpu" {
 			{Name: "taints", Kind: taints(), Computed: "the host's default taints",
 				Doc:     "All taints of the pool's nodes, as KEY[=VALUE]:EFFECT. The list replaces the default.",
 				Example: `["accelerator=gpu:NoSchedule"]`},
+			{Name: "batch", Kind: batch(), Computed: "rollout.workers",
+				Doc:     "The number or percentage of the pool's workers to reboot at a time, or to upgrade to a new minor version. They share no batch with other hosts.",
+				Example: `"1"`},
 		},
 		Blocks: nodeBlocks("the pool's hosts", ""),
 	}
@@ -96,6 +100,9 @@ func (d *decoder) join(hosts []*hostDecl, pools []*poolDecl) {
 		if p := named[h.Pool]; p != nil && d.Good(&h.Pool) {
 			h.pool = p
 			p.hosts++
+			if p.Batch != (Batch{}) {
+				h.Batch = PoolBatch{p.Name, p.Batch}
+			}
 		}
 	}
 }

@@ -201,7 +201,7 @@ func referVersions(out *bytes.Buffer) {
 		fmt.Fprintf(out, "| %s | %s | %s | %s to %s | %s | %s | %s |\n", r.Minor, r.EndOfLife, r.Etcd, r.EtcdMin, r.EtcdMax, r.Containerd, r.ContainerdMin, r.Pause)
 	}
 	out.WriteString("\nThe next minor version gets the defaults of the first row. kinstall warns about that version, about pre-releases such as `1.38.0-rc.0`, and about versions past their end of life.\n" +
-		"\nIf the lock file lists a newer minor version of containerd than the default, the cluster keeps that minor version. A cluster without Kubernetes gets the defaults of the first row, and then keeps its minor versions of etcd and containerd.")
+		"\nIf the lock file lists another minor version of containerd, or a newer one of etcd, the cluster keeps it as long as Kubernetes supports it. A cluster without Kubernetes gets the defaults of the first row, and then keeps its minor versions of etcd and containerd.")
 	fmt.Fprintf(out, " If the lock file lists cri-dockerd %s, the default is %s.\n", MinorOf(upstream.PreviousCRIDockerd), upstream.PreviousCRIDockerd)
 	fmt.Fprintf(out, "\nDefaults for all Kubernetes versions: runc %s, cri-dockerd %s, CNI plugins %s, CoreDNS %s, flannel %s, kube-router %s.\n\n",
 		upstream.DefaultRunc, upstream.DefaultCRIDockerd, upstream.DefaultCNI, upstream.DefaultCoreDNS, upstream.DefaultFlannel, upstream.DefaultKubeRouter)

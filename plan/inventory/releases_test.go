@@ -32,6 +32,11 @@ func TestReleasesAreComplete(t *testing.T) {
 			t.Errorf("the row of %s is incomplete or inconsistent: %+v", r.Minor, r)
 		}
 	}
+	for i, older := range upstream.Releases()[1:] {
+		if r := upstream.Releases()[i]; !SupportsEtcd(older.Patch, r.Etcd) {
+			t.Errorf("an upgrade to %s can't be undone, because %s does not support etcd %s", r.Minor, older.Minor, r.Etcd)
+		}
+	}
 	if newest := upstream.Releases()[0]; upstream.Flags(upstream.EtcdProgram, newest.Etcd) == nil || EtcdBefore(MinorOf(newest.Etcd)) == "" {
 		t.Errorf("etcd %s needs a list of flags (make minor) and an entry in EtcdBefore", newest.Etcd)
 	}
@@ -88,6 +93,10 @@ func TestExistingClustersKeepMinorVersions(t *testing.T) {
 		"github.com/containerd/containerd/releases/download/v2.4.2/containerd-2.4.2-linux-amd64.tar.gz": strings.Repeat("a", 64),
 		"github.com/etcd-io/etcd/releases/download/v3.6.16/etcd-v3.6.16-linux-amd64.tar.gz":             strings.Repeat("b", 64),
 	}})
+	newest := FormatLock(Lock{Artifacts: map[string]string{
+		"github.com/containerd/containerd/releases/download/v2.3.9/containerd-2.3.9-linux-amd64.tar.gz": strings.Repeat("a", 64),
+		"github.com/etcd-io/etcd/releases/download/v3.7.5/etcd-v3.7.5-linux-amd64.tar.gz":               strings.Repeat("b", 64),
+	}})
 	const standalone = `cluster "c" {}
 network "flannel" { store = "etcd" }
 host "a" {
@@ -104,6 +113,8 @@ host "a" {
 		{withVersion("1.37.3", ""), nil, "3.7 2.3"},
 		{withVersion("1.37.3", ""), existing, "3.7 2.4"},
 		{withVersion("1.37.3", `runtime "containerd" { version = "2.3.9" }`), existing, "3.7 2.3"},
+		{withVersion("1.36.3", ""), newest, "3.7 2.3"},
+		{withVersion("1.35.4", ""), newest, "3.6 2.3"},
 		{standalone, nil, "3.7 2.3"},
 		{standalone, existing, "3.6 2.4"},
 	} {

@@ -16,9 +16,9 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory/internal/schema"
 )
 
-// Resolved returns the inventory as HCL in canonical form. That form has no variables, locals, host
-// groups or pools. It lists all defaults, and all paths are absolute. A host's ssh, kubelet and
-// runtime blocks contain only the values that differ from the top-level blocks.
+// Resolved returns the inventory as HCL in canonical form. That form has no variables, locals or host
+// groups, and a pool remains only for its batch size. It lists all defaults, and all paths are
+// absolute. A host's ssh, kubelet and runtime blocks contain only the values that differ from the top-level blocks.
 //
 // Loading the result from the same path gives an equal Inventory. The output is deterministic, and
 // holds no secrets.
@@ -40,7 +40,13 @@ func Resolved(inv *Inventory) []byte {
 			writeBlock(file.Body(), b, target)
 		}
 	}
+	pools := map[string]bool{"": true}
 	for _, h := range inv.Hosts {
+		if !pools[h.Batch.Pool] {
+			pools[h.Batch.Pool] = true
+			separate(file.Body(), &first)
+			file.Body().AppendNewBlock("pool", []string{h.Batch.Pool}).Body().SetAttributeValue("batch", cty.StringVal(h.Batch.Size.String()))
+		}
 		separate(file.Body(), &first)
 		writeHost(file.Body(), h, inv)
 	}
@@ -94,7 +100,9 @@ func isEmpty(v cty.Value) bool {
 
 func writeHost(outer *hclwrite.Body, host Host, inv *Inventory) {
 	b := hostBlock()
-	body := writeBlock(outer, b, declare(host))
+	declared := declare(host)
+	declared.Pool = host.Batch.Pool
+	body := writeBlock(outer, b, declared)
 	if host.Has(RoleMaster) && len(host.Taints) == 0 {
 		// Without the empty list, loading would restore the default taint.
 		body.SetAttributeRaw("taints", valueTokens(cty.ListValEmpty(cty.String)))

@@ -65,6 +65,7 @@ func (d *decoder) validate(inv *Inventory, hosts []*hostDecl, pools []*poolDecl,
 	r.artifacts()
 	r.addons()
 	r.steps()
+	r.nodeChecks()
 }
 
 // of returns the source range that an error about a host's field should point to. That

@@ -14,7 +14,7 @@ import (
 // FormatVersion is the version of the JSON document, as MAJOR.MINOR. MINOR increases when something
 // is added, MAJOR when something is changed or removed. Readers should accept any document with a
 // known MAJOR, and ignore unknown attributes.
-const FormatVersion = "1.8"
+const FormatVersion = "1.9"
 
 // Document is a plan without secrets or raw observations. It can be written as JSON and read back,
 // and all other formats are rendered from it. docs/reference/plan-json.md describes it for users.
@@ -37,6 +37,10 @@ type Document struct {
 	// Health lists defects of the running cluster, and checks that could not run.
 	// They don't block an apply.
 	Health []plan.HealthFinding `json:"health,omitempty"`
+	// Workloads lists the effects of drains and reboots on applications, the worst first.
+	Workloads []plan.WorkloadEffect `json:"workloads,omitempty"`
+	// NodeChecks lists the user's checks that run before or after the maintenance of each node.
+	NodeChecks []NodeCheck `json:"node_checks,omitempty"`
 	// Elsewhere lists hosts that a problem refers to but that the plan does not cover.
 	Elsewhere []Host `json:"elsewhere,omitempty"`
 	// Blocks maps each inventory block that a change refers to, to its FILE:LINE. A block that the
@@ -160,6 +164,8 @@ func NewDocument(d *plan.Delta) Document {
 		Rollouts:      append([]Rollout{}, rolloutsOf(d)...),
 		Problems:      append([]plan.Problem{}, d.Problems...),
 		Health:        d.Health,
+		Workloads:     d.Workloads,
+		NodeChecks:    nodeChecksOf(d),
 		Addresses:     append([]plan.AddressRow{}, d.Plan.Addresses...),
 	}
 	if err := d.Observed.ClusterErr; err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/kinstall/kinstall/internal/english"
@@ -88,6 +89,9 @@ func (m *markdown) head() []byte {
 		title += ": " + u.Title
 	}
 	fmt.Fprintf(b, "### %s\n\n**%s**\n\n", inline(title), inline(SummaryLine(*m.doc)))
+	if u := m.doc.Upgrade; u != nil && u.Undo != nil {
+		fmt.Fprintf(b, "%s\n\n", inline(u.Undo.Text))
+	}
 	list := func(title string, lines []string) {
 		if len(lines) == 0 {
 			return
@@ -133,6 +137,7 @@ func (m *markdown) head() []byte {
 		list("Skipped because they are unreachable", away)
 	}
 	list("Risks", risks)
+	list("Workloads", slices.Concat(m.doc.workloadLines(false)))
 	var health []string
 	for _, f := range m.doc.Health {
 		health = append(health, sentence(healthLine(f), f.Hint))

@@ -137,7 +137,11 @@ func quorum(d *plan.Delta) string {
 	if len(touched) == 0 || members == 0 {
 		return ""
 	}
-	return fmt.Sprintf("quorum: %d of %s changed, one at a time", len(touched), english.Count(members, "etcd member"))
+	text := fmt.Sprintf("quorum: %d of %s changed, one at a time", len(touched), english.Count(members, "etcd member"))
+	if members > 1 && d.Plan.Inventory.Kubernetes() {
+		text += "; API servers pause for up to 3 s before the leader restarts"
+	}
+	return text
 }
 
 // The function members returns a warning that names the etcd members that join or leave the

@@ -380,7 +380,15 @@ func (m *pageMaker) notices() {
 		add("Skipped because they are unreachable", false, away)
 	}
 	add("Skipped changes that depend on those hosts", false, later)
-	var health []pageRemark
+	if u := m.doc.Upgrade; u != nil && u.Undo != nil {
+		add("Undoing the upgrade", !u.Undo.Possible, []pageRemark{{"cluster", Clean(u.Undo.Text), ""}})
+	}
+	var workloads, health []pageRemark
+	outages, others := m.doc.workloadLines(true)
+	for _, line := range append(outages, others...) {
+		workloads = append(workloads, pageRemark{"cluster", cleanLines(line), ""})
+	}
+	add("Workloads", len(outages) > 0, workloads)
 	for _, f := range m.doc.Health {
 		health = append(health, pageRemark{"cluster", cleanLines(healthLine(f)), cleanLines(f.Hint)})
 	}

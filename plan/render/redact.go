@@ -38,6 +38,9 @@ func (doc *Document) redact(d *plan.Delta) {
 	for i := range doc.Health {
 		hide(&doc.Health[i].Summary, &doc.Health[i].Hint)
 	}
+	for i := range doc.NodeChecks {
+		hide(&doc.NodeChecks[i].Text)
+	}
 	for i := range doc.Problems {
 		hide(&doc.Problems[i].Summary, &doc.Problems[i].Hint)
 	}

@@ -59,6 +59,7 @@ func Text(w io.Writer, doc Document, o Options) error {
 	if !risksFirst {
 		t.risks()
 	}
+	t.workloads()
 	t.health()
 	t.rollouts()
 	t.overview(sections)

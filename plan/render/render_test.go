@@ -378,6 +378,7 @@ func rollOut(*testing.T) *plan.Delta {
 // next minor version.
 func upgrade(*testing.T) *plan.Delta {
 	s := newScene()
+	s.plan.Inventory.Etcd.Version = "3.6.16"
 	process := func(host, unit, pod string) resource.Check {
 		return resource.Check{Kind: resource.CheckProcess, Host: host, Process: resource.Process{Host: host, Unit: unit, Pod: pod}}
 	}
@@ -493,6 +494,20 @@ func problems(*testing.T) *plan.Delta {
 
 // The function `hostile` returns a plan for a host with untrusted file contents: escape sequences,
 // control characters and binary data.
+// workloads has the effects of a removal, and a check. A check's script must stay text in every format.
+func workloads(t *testing.T) *plan.Delta {
+	d := departure(t)
+	d.Workloads = []plan.WorkloadEffect{
+		{Code: "workload-outage", Workload: "StatefulSet shop/postgres", Node: "huashan", Outage: true, Summary: "StatefulSet shop/postgres is down after huashan is removed: 1 replica, on a local volume"},
+		{Code: "job-interrupted", Workload: "Job ml/train-42", Node: "huashan", Summary: "Job ml/train-42 is interrupted on huashan, after 31 hours"},
+	}
+	d.Plan.Inventory.Rollout.Checks = []*inventory.NodeCheck{
+		{Name: "volumes", When: []string{"before", "after"}, APIVersion: "longhorn.io/v1beta2", Kind: "Volume", Condition: "object.status.robustness == 'healthy'"},
+		{Name: "pool", When: []string{"before"}, Run: "test `cat </run/pool` = '<b>ok</b>'\nsync"},
+	}
+	return d
+}
+
 func hostile(*testing.T) *plan.Delta {
 	s := newScene()
 	s.want("shaolin", resource.File{Path: "/etc/motd", Content: "hello\n"})
@@ -564,6 +579,7 @@ var cases = []struct {
 	{"unit-restart", unitRestart},
 	{"rollout", rollOut},
 	{"upgrade", upgrade},
+	{"workloads", workloads},
 	{"orphans", orphans},
 	{"unreachable", unreachable},
 	{"skipped", skipped},
@@ -611,7 +627,7 @@ func TestText(t *testing.T) {
 }
 
 func TestMarkdown(t *testing.T) {
-	for _, name := range []string{"design-example", "sensitive", "unreachable", "skipped", "problems", "rollout", "upgrade", "health", "hostile", "no-change"} {
+	for _, name := range []string{"design-example", "sensitive", "unreachable", "skipped", "problems", "rollout", "upgrade", "workloads", "health", "hostile", "no-change"} {
 		t.Run(name, func(t *testing.T) {
 			printed := rendered(t, func(w io.Writer) error { return render.Markdown(w, kept(t, deltaOf(t, name)), render.Options{}) })
 			golden(t, name+".md", printed)
@@ -738,7 +754,7 @@ func TestTextBrief(t *testing.T) {
 }
 
 func TestJSON(t *testing.T) {
-	for _, name := range []string{"design-example", "sensitive", "unreachable", "skipped", "problems", "unit-restart", "rollout", "upgrade", "health", "no-change"} {
+	for _, name := range []string{"design-example", "sensitive", "unreachable", "skipped", "problems", "unit-restart", "rollout", "upgrade", "workloads", "health", "no-change"} {
 		t.Run(name, func(t *testing.T) {
 			document := rendered(t, func(w io.Writer) error { return render.JSON(w, render.NewDocument(deltaOf(t, name))) })
 			golden(t, name+".json", document)

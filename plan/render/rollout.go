@@ -30,6 +30,8 @@ type Member struct {
 	Down bool `json:"down"`
 	// Unchanged is true if nothing is written or restarted, and only the health checks run.
 	Unchanged bool `json:"unchanged,omitempty"`
+	// Batch numbers the fixed batches of a minor upgrade from 1. These replace at_once.
+	Batch int `json:"batch,omitempty"`
 	// Parts lists the steps that run together with this member's update.
 	Parts []plan.StepID `json:"parts"`
 	// Kept lists the files that are rolled back if a health check fails.
@@ -55,7 +57,7 @@ func rolloutsOf(d *plan.Delta) []Rollout {
 				continue
 			}
 			step := steps[turn.Step]
-			r.Members = append(r.Members, Member{Host: step.Host, ID: step.Resource.ID(), Down: turn.Down, Unchanged: turn.Unchanged, Parts: append([]plan.StepID{}, turn.Parts...), Kept: keptOf(turn)})
+			r.Members = append(r.Members, Member{Host: step.Host, ID: step.Resource.ID(), Down: turn.Down, Unchanged: turn.Unchanged, Batch: turn.Batch, Parts: append([]plan.StepID{}, turn.Parts...), Kept: keptOf(turn)})
 			for _, check := range step.Rollout.After {
 				if seen := check.Kind.Seen(); !slices.Contains(r.Checks, seen) {
 					r.Checks = append(r.Checks, seen)
@@ -65,7 +67,7 @@ func rolloutsOf(d *plan.Delta) []Rollout {
 		slices.SortStableFunc(r.Members, func(a, b Member) int {
 			switch {
 			case a.Down == b.Down:
-				return 0
+				return a.Batch - b.Batch
 			case a.Down:
 				return -1
 			}
@@ -93,7 +95,10 @@ func (doc *Document) memberWaits() map[plan.StepID]memberWait {
 	for _, r := range doc.Rollouts {
 		for i := 1; i < len(r.Members); i++ {
 			before, reason := r.Members[i-1], "the rolling update of "+r.Title+" changes one member at a time"
-			if r.AtOnce > 1 {
+			if own := r.Members[i].Batch; own > 0 {
+				first := slices.IndexFunc(r.Members, func(m Member) bool { return m.Batch == own })
+				before, reason = r.Members[max(first-1, 0)], "the rolling update of "+r.Title+" changes one batch at a time"
+			} else if r.AtOnce > 1 {
 				before, reason = r.Members[0], "the rolling update of "+r.Title+" changes its first member alone"
 			}
 			waits[plan.NewStepID(r.Members[i].Host, r.Members[i].ID)] = memberWait{plan.NewStepID(before.Host, before.ID), reason}
@@ -125,12 +130,15 @@ func (t *text) rollouts() {
 // first, then 3 at a time: …".
 func (t *text) order(r Rollout) string {
 	var names []string
+	batch := 0
 	for _, m := range r.Members {
 		name := m.Host
 		if m.Down {
 			name += " (down)"
 		}
-		if !slices.Contains(names, name) { // list a host once, even if the update changes several of its services
+		if m.Batch > 0 && m.Batch == batch {
+			names[len(names)-1] += " + " + name
+		} else if batch = m.Batch; !slices.Contains(names, name) { // list a host once, even if the update changes several of its services
 			names = append(names, name)
 		}
 	}
@@ -138,7 +146,7 @@ func (t *text) order(r Rollout) string {
 	if n := len(names); !t.options.Verbose && n > shownMembers {
 		names, rest = names[:shownMembers], fmt.Sprintf(" and %d more", n-shownMembers)
 	}
-	if r.AtOnce > 1 && len(names) > 2 {
+	if r.AtOnce > 1 && len(names) > 2 && batch == 0 {
 		return fmt.Sprintf("%s first, then %d at a time: %s%s", names[0], r.AtOnce, strings.Join(names[1:], ", "), rest)
 	}
 	return strings.Join(names, ", then ") + rest
@@ -152,6 +160,8 @@ type Upgrade struct {
 	Software []plan.Upgraded `json:"software"`
 	Phases   []plan.Phase    `json:"phases"` // in execution order
 	Risks    []string        `json:"risks"`
+	// Undo is present if the API servers get a newer minor version.
+	Undo *plan.Reversibility `json:"undo,omitempty"`
 }
 
 func upgradeOf(d *plan.Delta) *Upgrade {
@@ -159,13 +169,16 @@ func upgradeOf(d *plan.Delta) *Upgrade {
 	if u == nil {
 		return nil
 	}
-	return &Upgrade{Title: u.Title(), Software: u.Software, Phases: append([]plan.Phase{}, d.Phases()...), Risks: append([]string{}, u.Risks...)}
+	return &Upgrade{Title: u.Title(), Software: u.Software, Phases: append([]plan.Phase{}, d.Phases()...), Risks: append([]string{}, u.Risks...), Undo: u.Undo}
 }
 
 // upgrade prints the title of an upgrade, if the plan is one.
 func (t *text) upgrade() {
 	if u := t.doc.Upgrade; u != nil {
 		t.line(span{bold, "# " + Clean(u.Title)})
+		if u.Undo != nil {
+			t.hanging(plain, "  ", "  ", u.Undo.Text)
+		}
 		t.line()
 	}
 }

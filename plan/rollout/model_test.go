@@ -48,6 +48,9 @@ func TestRolloutGuarantees(t *testing.T) {
 					Name: fmt.Sprintf("%s.%d", group.Name, i), Group: group.Name,
 					Down: rapid.Bool().Draw(t, "down"), Unchanged: rapid.IntRange(0, 4).Draw(t, "unchanged") == 0,
 				}
+				if !one.Down && !one.Unchanged {
+					one.Batch = rapid.IntRange(0, 3).Draw(t, "batch")
+				}
 				members = append(members, one)
 				w.members[one.Name] = &modelled{Member: one}
 			}
@@ -198,6 +201,9 @@ func (w *world) begins(one *modelled) {
 		if other.Group == one.Group && other.Down && !other.ended {
 			w.t.Fatalf("%s serves and begins before %s, which does not", one.Name, other.Name)
 		}
+		if other.Group == one.Group && other.Batch > 0 && other.Batch < one.Batch && !other.ended {
+			w.t.Fatalf("%s begins before the end of %s, which is in an earlier batch", one.Name, other.Name)
+		}
 	}
 }
 
@@ -205,13 +211,18 @@ func (w *world) begins(one *modelled) {
 // The limit is AtOnce for each group. For a component, the limit is one until its first member has
 // been updated successfully.
 func (w *world) batches() {
-	under, canaries := map[string]int{}, map[string]int{}
+	under, canaries, current := map[string]int{}, map[string]int{}, map[string]int{}
 	for _, c := range w.outstanding {
 		one := w.members[c.Member]
 		if one.Down {
 			continue
 		}
-		under[one.Group]++
+		if batch, busy := current[one.Group]; busy && batch != one.Batch {
+			w.t.Fatalf("%s is updated together with another batch", one.Name)
+		}
+		if current[one.Group] = one.Batch; one.Batch == 0 {
+			under[one.Group]++
+		}
 		if !w.proven[w.program(one)] {
 			canaries[w.program(one)]++
 		}

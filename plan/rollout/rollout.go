@@ -8,7 +8,8 @@
 //
 // The machine guarantees the following, whatever results the caller reports:
 //
-//   - A group never updates more running members at a time than Group.AtOnce allows.
+//   - A group never updates more running members at a time than Group.AtOnce allows, or than one
+//     batch has.
 //   - The first running member of a program (the canary) is updated alone. Other running members,
 //     in all groups of that program, wait until it has passed its health check.
 //   - A running member is changed only after a check that the other members can take over.
@@ -21,8 +22,10 @@
 package rollout
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 )
 
@@ -36,6 +39,8 @@ type Group struct {
 	// AtOnce is the number of running members that may be updated at the same time, after the first
 	// member has passed its health check. A value below 1 counts as 1.
 	AtOnce int
+	// Most limits the members of a batch that are updated at the same time; 0 means no limit.
+	Most int
 }
 
 // Member is one process, on one host, to be changed.
@@ -52,6 +57,9 @@ type Member struct {
 	// another member of its group can be the canary, this member waits until the canary has passed
 	// its health check.
 	Inconclusive bool
+	// Batch orders the members of a group: a member waits for the end of all lower batches, and shares
+	// its time only with its own batch. Group.AtOnce then does not apply. 0 means no fixed batch.
+	Batch int
 }
 
 // EventKind is what happened to a member.
@@ -293,10 +301,14 @@ func (m *Machine) skipWaiting() []Command {
 // the package comment allow.
 func (m *Machine) begin(g *group) []Command {
 	var commands []Command
-	down := 0             // the group's members that are down and whose update has not ended
-	serving, same := 0, 0 // running members that are being updated: in this group, and in all groups of its program
+	down := 0                         // the group's members that are down and whose update has not ended
+	serving, same := 0, 0             // running members that are being updated: in this group, and in all groups of its program
+	lowest, current := math.MaxInt, 0 // the first batch that has not ended, and the batch that is being updated
 	for _, one := range m.order {
 		own := one.Group == g.Name
+		if own && one.Batch > 0 && one.phase != ended {
+			lowest = min(lowest, one.Batch)
+		}
 		switch {
 		case one.phase == ended:
 		case one.Down && own:
@@ -306,8 +318,7 @@ func (m *Machine) begin(g *group) []Command {
 			}
 		case one.Down || one.phase < asking:
 		case own:
-			serving++
-			same++
+			serving, same, current = serving+1, same+1, one.Batch
 		case m.groups[one.Group].program == g.program:
 			same++
 		}
@@ -319,10 +330,13 @@ func (m *Machine) begin(g *group) []Command {
 		if one.Group != g.Name || one.phase != waiting || down > 0 || one.Inconclusive && awaitsCanary {
 			continue
 		}
-		if serving < max(g.AtOnce, 1) && (g.program.proven || same == 0) {
+		limit := max(g.AtOnce, 1)
+		if one.Batch > 0 {
+			limit = cmp.Or(g.Most, math.MaxInt)
+		}
+		if one.Batch <= lowest && (serving == 0 || one.Batch == current) && serving < limit && (g.program.proven || same == 0) {
 			commands = append(commands, m.first(one))
-			serving++
-			same++
+			serving, same, current = serving+1, same+1, one.Batch
 		}
 	}
 	return commands

@@ -18,7 +18,7 @@ type Moved struct {
 
 // Comparison is the difference between a saved plan and the current state.
 type Comparison struct {
-	// Inputs describes each input that changed since the plan was saved.
+	// Inputs describes each input that changed since the plan was saved, and each new outage.
 	Inputs []string
 	Moved  []Moved
 	// Done lists the saved changes that are no longer needed.
@@ -45,6 +45,11 @@ func (p Plan) Compare(version string, sources []Source, d *plan.Delta) (Comparis
 		return Comparison{}, err
 	}
 	result.Inputs = append(result.Inputs, changedInputs(p.Inputs, now)...)
+	for _, e := range d.Workloads {
+		if e.Outage && !slices.ContainsFunc(p.Document.Workloads, func(known plan.WorkloadEffect) bool { return known.Outage && known.Workload == e.Workload }) {
+			result.Inputs = append(result.Inputs, "the plan did not announce that "+e.Summary)
+		}
+	}
 	current, err := changes(p.Salt, d)
 	if err != nil {
 		return Comparison{}, err

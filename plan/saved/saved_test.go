@@ -160,3 +160,14 @@ func TestDecode(t *testing.T) {
 		t.Error("what is not understood is taken")
 	}
 }
+
+func TestNewOutageMakesAPlanStale(t *testing.T) {
+	d := delta(resource.Change{Action: resource.Update})
+	before := taken(t, d, nil)
+	d.Workloads = []plan.WorkloadEffect{{Workload: "Deployment a/b", Summary: "Deployment a/b is down", Outage: true}}
+	for p, stale := range map[*saved.Plan]bool{&before: true, new(taken(t, d, nil)): false} {
+		if got, err := p.Compare(p.Version, nil, d); err != nil || got.Stale() != stale {
+			t.Errorf("got %+v, %v; want stale = %t", got, err, stale)
+		}
+	}
+}

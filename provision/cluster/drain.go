@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -39,6 +40,7 @@ type DrainError struct {
 	Waiting []string
 	Err     error // why the drain was abandoned
 	budget  bool  // a disruption budget blocked an eviction
+	replica bool  // the last ready replica of a workload had to stay
 }
 
 func (e *DrainError) Error() string {
@@ -54,10 +56,16 @@ func (e *DrainError) Unwrap() error { return e.Err }
 // Hint tells the user what to do.
 func (e *DrainError) Hint() string {
 	if e.budget {
-		return "add a replica to the pods' controller, or wait until its pods are healthy; drain_timeout in the rollout block allows more time, and drain = false upgrades kubelets without a drain. As a last resort, kubectl delete pod ignores the budget: it interrupts the workload and loses the pod's emptyDir data"
+		return "add a replica to the pods' controller, or wait until its pods are healthy; drain_timeout in the rollout block allows more time. As a last resort, kubectl delete pod ignores the budget: it interrupts the workload and loses the pod's emptyDir data"
+	}
+	if e.replica {
+		return LastReplicaHint
 	}
 	return ""
 }
+
+// LastReplicaHint is the hint for a run that stops instead of causing an outage.
+const LastReplicaHint = "when another replica is ready, run the same command again; drain_timeout in the rollout block allows more time. To accept the outage, delete the pod with kubectl delete pod"
 
 // The function "few" joins the first five texts and counts the rest.
 func few(texts []string, separator string) string {
@@ -207,16 +215,18 @@ type drain struct {
 	first   map[types.UID]bool // pods that were on the node at the first poll; nil until then
 	waiting []string           // remaining pods at the last complete poll
 	budget  bool               // a disruption budget blocked an eviction in that poll
-	// These two fields are set only by DrainSparingReplicas.
-	spareUntil time.Time
-	replicated map[types.UID]bool // the controllers that have several pods
+	replica bool               // the last ready replica of a workload had to stay in that poll
+	// mayStop reports whether the drain may evict the last ready replica of a workload. If it is
+	// nil, the drain may evict all pods.
+	mayStop    func(workload string) bool
+	replicated map[string]bool // the workloads that have had several pods during the drain
 }
 
 func (d *drain) failed(err error) error {
 	if bare := (*BarePodsError)(nil); errors.As(err, &bare) {
 		return bare
 	}
-	return &DrainError{Node: d.node, Waiting: d.waiting, Err: err, budget: d.budget}
+	return &DrainError{Node: d.node, Waiting: d.waiting, Err: err, budget: d.budget, replica: d.replica}
 }
 
 // evictPods evicts the node's pods and reports whether none is left.
@@ -244,6 +254,10 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 	if len(pods) == 0 {
 		return true, nil
 	}
+	if d.mayStop != nil { // two drains must not each evict a pod because the other one's pod is ready
+		d.client.evicting.Lock()
+		defer d.client.evicting.Unlock()
+	}
 	spared, err := d.lastReplicas(ctx, pods)
 	if err != nil {
 		return false, err
@@ -257,7 +271,8 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 			continue
 		}
 		if spared[pod.UID] {
-			reasons[i] = lastReplicaReason
+			workload, _ := WorkloadOf(&pod)
+			reasons[i] = lastReplicaReason + workload
 			continue
 		}
 		group.Go(func() (err error) {
@@ -269,7 +284,7 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 	if ctx.Err() != nil {
 		return false, ctx.Err() // keep the result of the last complete poll
 	}
-	d.waiting, d.budget = nil, slices.Contains(budgets, true)
+	d.waiting, d.budget, d.replica = nil, slices.Contains(budgets, true), len(spared) > 0
 	for i, pod := range pods {
 		if reasons[i] != "" {
 			d.waiting = append(d.waiting, pod.Namespace+"/"+pod.Name+": "+reasons[i])
@@ -326,29 +341,35 @@ func lowerFirst(text string) string {
 	return strings.ToLower(text[:1]) + text[1:]
 }
 
-// DrainSparingReplicas is like Drain, but does not evict the last ready replica of a workload that
-// has several replicas. It waits for another replica to be ready, and evicts the pod anyway after
-// the given time. A rolling reboot needs this, because draining one node often moves all replicas
-// to the node that is drained next.
+// DrainKeepingReplicas is like Drain, but evicts the last ready replica of a workload only if
+// mayStop returns true for it. Otherwise it waits until another replica is ready.
+func (c *Client) DrainKeepingReplicas(ctx context.Context, node string, mayStop func(workload string) bool, report func(string)) error {
+	d := drain{client: c, node: node, report: report, mayStop: mayStop, replicated: map[string]bool{}}
+	return d.run(ctx)
+}
+
+// DrainSparingReplicas is like DrainKeepingReplicas. It may stop a workload with one replica at
+// once, and any other workload after the given time.
 func (c *Client) DrainSparingReplicas(ctx context.Context, node string, wait time.Duration, report func(string)) error {
-	d := drain{client: c, node: node, report: report, spareUntil: time.Now().Add(wait), replicated: map[types.UID]bool{}}
+	d, until := drain{client: c, node: node, report: report, replicated: map[string]bool{}}, time.Now().Add(wait)
+	d.mayStop = func(workload string) bool { return !d.replicated[workload] || time.Now().After(until) }
 	return d.run(ctx)
 }
 
 // lastReplicaReason is the wait reason for a pod that lastReplicas selects.
-const lastReplicaReason = "it is the last ready replica of its workload"
+const lastReplicaReason = "it is the last ready replica of "
 
-// lastReplicas returns the pods that must stay for now, so that each replicated workload keeps one
-// ready pod when all other given pods are evicted. None of the given pods may lack a controller,
-// unless it is terminating.
+// lastReplicas returns the pods that must stay for now, so that each workload keeps one ready pod
+// when all other given pods are evicted.
 func (d *drain) lastReplicas(ctx context.Context, pods []corev1.Pod) (map[types.UID]bool, error) {
-	if time.Now().After(d.spareUntil) {
+	if d.mayStop == nil {
 		return nil, nil
 	}
-	ready, listed, spared := map[types.UID]int{}, map[string]bool{}, map[types.UID]bool{}
+	ready, listed, spared := map[string]int{}, map[string]bool{}, map[types.UID]bool{}
 	for i := range pods {
 		pod := &pods[i]
-		if !isServing(pod) {
+		workload, role := WorkloadOf(pod)
+		if role != fact.Replica || !IsServing(pod) {
 			continue
 		}
 		if !listed[pod.Namespace] {
@@ -357,41 +378,54 @@ func (d *drain) lastReplicas(ctx context.Context, pods []corev1.Pod) (map[types.
 				return nil, err
 			}
 		}
-		if owner := metav1.GetControllerOf(pod).UID; d.replicated[owner] && ready[owner] <= 1 {
+		if ready[workload] <= 1 && !d.mayStop(workload) {
 			spared[pod.UID] = true
 		} else {
-			ready[owner]--
+			ready[workload]--
 		}
 	}
 	return spared, nil
 }
 
-// countReplicas adds the number of ready pods of each controller in a namespace to the map. It also
-// remembers which controllers have several pods, because a controller briefly has fewer pods after
-// an eviction.
-func (d *drain) countReplicas(ctx context.Context, namespace string, ready map[types.UID]int) error {
-	list, err := d.client.pods.Pods(namespace).List(ctx, metav1.ListOptions{})
-	if err != nil {
-		return fmt.Errorf("pods in %s: %w", namespace, err)
-	}
-	seen := map[types.UID]bool{}
-	for i := range list.Items {
-		pod := &list.Items[i]
-		owner := metav1.GetControllerOf(pod)
-		if owner == nil || !evictable(pod) {
-			continue
+// countReplicas adds the number of ready pods of each workload in a namespace to the map.
+func (d *drain) countReplicas(ctx context.Context, namespace string, ready map[string]int) error {
+	seen := map[string]bool{}
+	return d.client.EachPod(ctx, namespace, "", func(pod *corev1.Pod) {
+		workload, _ := WorkloadOf(pod)
+		d.replicated[workload] = d.replicated[workload] || seen[workload]
+		seen[workload] = true
+		if IsServing(pod) {
+			ready[workload]++
 		}
-		d.replicated[owner.UID] = d.replicated[owner.UID] || seen[owner.UID]
-		seen[owner.UID] = true
-		if isServing(pod) {
-			ready[owner.UID]++
-		}
-	}
-	return nil
+	})
 }
 
-// isServing reports whether a pod is ready and not terminating.
-func isServing(pod *corev1.Pod) bool {
+// WorkloadOf returns the name of a pod's workload, such as "Deployment shop/web", and the pod's role.
+func WorkloadOf(pod *corev1.Pod) (string, fact.PodRole) {
+	owner, role := OwnerOf(pod), fact.Replica
+	if _, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]; mirror || owner.Kind == "DaemonSet" {
+		role = fact.NodeOnly
+	} else if policy := pod.Spec.RestartPolicy; policy == corev1.RestartPolicyNever || policy == corev1.RestartPolicyOnFailure {
+		role = fact.Job
+	}
+	return Workload{owner.Kind, pod.Namespace, owner.Name}.String(), role
+}
+
+// OwnerOf returns the controller of a pod, or the pod itself if it has none. For a Deployment's pod,
+// it returns the Deployment, whose name is the ReplicaSet's name without the template's hash.
+func OwnerOf(pod *corev1.Pod) metav1.OwnerReference {
+	owner := metav1.GetControllerOf(pod)
+	if owner == nil || owner.Kind == "Node" {
+		return metav1.OwnerReference{APIVersion: "v1", Kind: "Pod", Name: pod.Name}
+	}
+	if name, ok := strings.CutSuffix(owner.Name, "-"+pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey]); ok && owner.Kind == "ReplicaSet" {
+		return metav1.OwnerReference{APIVersion: owner.APIVersion, Kind: "Deployment", Name: name}
+	}
+	return *owner
+}
+
+// IsServing reports whether a pod is ready and not terminating.
+func IsServing(pod *corev1.Pod) bool {
 	return pod.DeletionTimestamp == nil && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
 		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
 	})

@@ -14,9 +14,9 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// errNoKind means that the API server does not serve a Kubernetes kind, for example because its CRD
+// ErrNoKind means that the API server does not serve a Kubernetes kind, for example because its CRD
 // is not installed yet.
-var errNoKind = errors.New("the API server has no such kind")
+var ErrNoKind = errors.New("the API server has no such kind")
 
 // The type kinds maps Kubernetes kinds, such as Deployment, to their API resources. It discovers
 // each API group only when the group is first needed, so an unavailable aggregated API does not
@@ -45,7 +45,7 @@ func (k *kinds) find(ctx context.Context, kind schema.GroupVersionKind) (where s
 	k.groups[group] = resources
 	r, ok := lookUp(resources, kind.Kind)
 	if !ok {
-		return where, false, fmt.Errorf("%s %s: %w", group, kind.Kind, errNoKind)
+		return where, false, fmt.Errorf("%s %s: %w", group, kind.Kind, ErrNoKind)
 	}
 	return group.WithResource(r.Name), r.Namespaced, nil
 }
@@ -82,7 +82,7 @@ func (k *kinds) read(ctx context.Context, group schema.GroupVersion) ([]metav1.A
 }
 
 // The method served finds an API version in which the server offers the given group and kind, and
-// returns the kind with that version. It returns errNoKind if there is no such version.
+// returns the kind with that version. It returns ErrNoKind if there is no such version.
 func (k *kinds) served(ctx context.Context, kind schema.GroupVersionKind) (schema.GroupVersionKind, error) {
 	var group metav1.APIGroup
 	data, err := k.client.Get().AbsPath("/apis", kind.Group).SetHeader("Accept", "application/json").DoRaw(ctx)
@@ -94,9 +94,9 @@ func (k *kinds) served(ctx context.Context, kind schema.GroupVersionKind) (schem
 	}
 	for _, version := range group.Versions {
 		kind.Version = version.Version
-		if _, _, err := k.find(ctx, kind); !errors.Is(err, errNoKind) {
+		if _, _, err := k.find(ctx, kind); !errors.Is(err, ErrNoKind) {
 			return kind, err
 		}
 	}
-	return kind, errNoKind
+	return kind, ErrNoKind
 }

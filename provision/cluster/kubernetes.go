@@ -65,6 +65,7 @@ type Client struct {
 	helm      *helm.Client
 	transport *http.Transport
 	factor    TimeoutFactor
+	evicting  sync.Mutex // held while a drain counts ready replicas and evicts pods
 }
 
 // New prepares a client; no connection is made before the first request.

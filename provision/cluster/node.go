@@ -26,8 +26,8 @@ import (
 // (https://kubernetes.io/docs/reference/node/node-status/#condition).
 var pressures = []corev1.NodeConditionType{corev1.NodeDiskPressure, corev1.NodeMemoryPressure, corev1.NodePIDPressure, corev1.NodeNetworkUnavailable}
 
-// nodeFact extracts the fields of a node that a plan needs.
-func nodeFact(node *corev1.Node) fact.Node {
+// NodeFact extracts the fields of a node that a plan needs.
+func NodeFact(node *corev1.Node) fact.Node {
 	found := fact.Node{
 		Exists:      true,
 		Labels:      node.Labels,
@@ -74,7 +74,7 @@ func (c *Client) Node(ctx context.Context, name string) (fact.Node, error) {
 	if err != nil {
 		return fact.Node{}, fmt.Errorf("node %s: %w", name, err)
 	}
-	found := nodeFact(node)
+	found := NodeFact(node)
 	lease, err := c.dynamic.Resource(leases).Namespace(corev1.NamespaceNodeLease).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return found, nil
@@ -102,7 +102,7 @@ var errNotRegistered = notYetError{errors.New("the kubelet has not registered")}
 // patch replaces the whole list of taints. The patch therefore includes the resource version, so
 // that it can't overwrite a concurrent change.
 func nodePatch(node *corev1.Node, want resource.Node) ([]byte, error) {
-	staleLabels, staleTaints := want.Stale(nodeFact(node))
+	staleLabels, staleTaints := want.Stale(NodeFact(node))
 	labels := map[string]any{}
 	for key, value := range want.Labels {
 		if found, ok := node.Labels[key]; !ok || found != value {
@@ -211,7 +211,7 @@ func (c *Client) NodeReadySince(ctx context.Context, name string, since time.Tim
 	case err != nil:
 		return fmt.Errorf("node %s: %w", name, err)
 	}
-	found := nodeFact(node)
+	found := NodeFact(node)
 	switch {
 	case found.Heartbeat.Before(since.Truncate(time.Second)): // the API's times are whole seconds
 		return fmt.Errorf("node %s: its kubelet has not reported since it was started", name)
@@ -302,6 +302,27 @@ func (c *Client) Uncordon(ctx context.Context, name, why string) error {
 		uncordon(node, why, spec, annotations)
 		return mergePatch(node, spec, nil, annotations)
 	})
+}
+
+// Annotate sets an annotation of a node, or removes it if the value is "". A missing node is not an
+// error.
+func (c *Client) Annotate(ctx context.Context, name, key, value string) error {
+	return c.patchNode(ctx, "annotate node "+name, name, nil, func(node *corev1.Node) ([]byte, error) {
+		annotations := map[string]any{key: nil}
+		if value != "" {
+			annotations[key] = value
+		}
+		return mergePatch(node, nil, nil, annotations)
+	})
+}
+
+// Nodes returns all Node objects.
+func (c *Client) Nodes(ctx context.Context) ([]corev1.Node, error) {
+	list, err := c.nodes.List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("list nodes: %w", err)
+	}
+	return list.Items, nil
 }
 
 // patchNode reads a node and patches it, retrying on a conflict. If the node does not exist,

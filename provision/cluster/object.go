@@ -72,7 +72,7 @@ func (c *Client) ApplyObject(ctx context.Context, object resource.Object, seen *
 	}
 	return secrets.Error(c.retry(ctx, "apply "+string(object.ID()), isStartupError, func(ctx context.Context) error {
 		endpoint, err := c.resourceFor(ctx, want.GroupVersionKind(), want.GetNamespace())
-		if errors.Is(err, errNoKind) && object.Addon {
+		if errors.Is(err, ErrNoKind) && object.Addon {
 			return notYetError{err} // an operator may create the CRD at any time before the add-on's timeout
 		}
 		if err != nil {
@@ -180,7 +180,7 @@ func isStartupError(err error) bool {
 		// The API server rejects a Service's fixed address until it has stored its service CIDR.
 		return strings.Contains(err.Error(), "the provided network does not match the current range")
 	}
-	return apierrors.IsForbidden(err) || apierrors.IsNotFound(err) || errors.Is(err, errNoKind)
+	return apierrors.IsForbidden(err) || apierrors.IsNotFound(err) || errors.Is(err, ErrNoKind)
 }
 
 // parseObjectID parses [GROUP/]VERSION/KIND/NAMESPACE/NAME. The namespace of a cluster-scoped

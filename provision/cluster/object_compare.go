@@ -138,7 +138,7 @@ func toYAML(object map[string]any) string {
 
 func (c *Client) compare(ctx context.Context, o objectCheck, found *fact.Object) (comparison, error) {
 	_, namespaced, err := c.kinds.find(ctx, o.want.GroupVersionKind())
-	if errors.Is(err, errNoKind) { // the object's CRD is not installed yet
+	if errors.Is(err, ErrNoKind) { // the object's CRD is not installed yet
 		return comparison{}, nil
 	}
 	if err != nil {

@@ -120,7 +120,7 @@ func (g *ownerGraph) build(ctx context.Context) error {
 	}
 	for _, kind := range dataKinds {
 		where, _, err := g.kinds.find(ctx, kind)
-		if errors.Is(err, errNoKind) {
+		if errors.Is(err, ErrNoKind) {
 			continue
 		} else if err != nil {
 			return err

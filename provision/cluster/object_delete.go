@@ -23,12 +23,12 @@ func (c *Client) resolve(ctx context.Context, id resource.ID) (dynamic.ResourceI
 		return nil, nil, err
 	}
 	endpoint, err := c.resourceFor(ctx, kind, namespace)
-	if errors.Is(err, errNoKind) {
+	if errors.Is(err, ErrNoKind) {
 		if kind, err = c.kinds.served(ctx, kind); err == nil {
 			endpoint, err = c.resourceFor(ctx, kind, namespace)
 		}
 	}
-	if errors.Is(err, errNoKind) {
+	if errors.Is(err, ErrNoKind) {
 		return nil, nil, nil
 	}
 	if err != nil {

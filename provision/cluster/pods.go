@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -54,7 +55,7 @@ func (c *Client) podsWith(ctx context.Context, namespace string, selector labels
 		if pod.DeletionTimestamp != nil || pod.Status.Phase == corev1.PodFailed || pod.Status.Phase == corev1.PodSucceeded {
 			continue // the pod will be replaced
 		}
-		p := fact.ClusterPod{Name: pod.Name, Node: pod.Spec.NodeName, Address: pod.Status.PodIP}
+		p := fact.ClusterPod{Name: pod.Name, Node: pod.Spec.NodeName, Address: pod.Status.PodIP, Template: pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey]}
 		if p.Node == "" { // an unscheduled DaemonSet pod already names its target node
 			p.Node = daemonSetNode(pod)
 		}

@@ -9,7 +9,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 )
 
 func TestTransferLeadership(t *testing.T) {
@@ -29,9 +28,9 @@ func TestTransferLeadership(t *testing.T) {
 // Both replicas of a workload are on the drained node. The second is evicted when the replacement
 // of the first is ready, or when the wait is over. A pod without replicas is evicted at once.
 func TestDrainSparesTheLastReplica(t *testing.T) {
-	ready := func(owner types.UID) func(*corev1.Pod) {
+	ready := func(owner string) func(*corev1.Pod) {
 		return func(p *corev1.Pod) {
-			p.OwnerReferences[0].UID = owner
+			p.OwnerReferences[0].Name = owner
 			p.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
 		}
 	}

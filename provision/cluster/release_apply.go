@@ -75,7 +75,7 @@ func (c *Client) awaitKinds(ctx context.Context, r *Release, report func(string)
 		announce := sync.OnceFunc(func() { report("waiting for the CRD of " + o.Kind) })
 		err := c.retry(ctx, "wait for CRDs", nil, func(ctx context.Context) error {
 			_, _, err := c.kinds.find(ctx, schema.FromAPIVersionAndKind(o.APIVersion, o.Kind))
-			if errors.Is(err, errNoKind) && strings.Contains(o.APIVersion, ".") {
+			if errors.Is(err, ErrNoKind) && strings.Contains(o.APIVersion, ".") {
 				announce()
 				return notYetError{err}
 			}
@@ -111,7 +111,7 @@ func (c *Client) AwaitCRDs(ctx context.Context, crds []resource.ID) (versions []
 	err = c.retry(ctx, "wait for CRDs", isStartupError, func(ctx context.Context) (err error) {
 		versions, err = c.APIVersions(ctx)
 		if i := slices.IndexFunc(defined, func(version string) bool { return !slices.Contains(versions, version) }); i >= 0 && err == nil {
-			return notYetError{fmt.Errorf("%s: %w", defined[i], errNoKind)}
+			return notYetError{fmt.Errorf("%s: %w", defined[i], ErrNoKind)}
 		}
 		return err
 	})

@@ -46,7 +46,7 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 	observed.Cluster, observed.ClusterErr = f.observeCluster(ctx, p, observed, p.DepartureQueries(leaving))
 	observed.ClusterErr = errors.Join(observed.ClusterErr, f.observeAddons(ctx, p, observed))
 	f.observeHistory(ctx, observed.Cluster, observed)
-	f.observeForUpgrade(ctx, observed.Cluster, p.LaterQueries(observed))
+	f.observeLater(ctx, observed.Cluster, p.LaterQueries(observed), f.apiServers(observed))
 	if err := f.observeEtcd(ctx, observed.Cluster, p.StoredQueries(observed), f.installed(inventory.RoleEtcd, observed)); err != nil {
 		observed.ClusterErr = errors.Join(observed.ClusterErr, err)
 	}

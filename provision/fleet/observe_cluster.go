@@ -12,6 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/internal/survey"
 )
 
 // observeCluster queries the Kubernetes API and etcd. If they don't exist yet, it returns no facts,
@@ -113,9 +114,9 @@ func (f *Fleet) observeMembers(ctx context.Context, facts fact.Set, hosts []stri
 	}
 }
 
-// observeForUpgrade answers the queries that are needed only for a minor version upgrade. It
-// returns no error: a failed query either records its error in the facts or adds nothing.
-func (f *Fleet) observeForUpgrade(ctx context.Context, facts fact.Set, queries []fact.Query) {
+// observeLater answers the queries of Plan.LaterQueries. It returns no error: a failed query either
+// records its error in the facts or adds nothing.
+func (f *Fleet) observeLater(ctx context.Context, facts fact.Set, queries []fact.Query, masters []string) {
 	if len(queries) == 0 || !f.Authorities.Exists(plan.AuthorityKubernetes) {
 		return
 	}
@@ -125,14 +126,12 @@ func (f *Fleet) observeForUpgrade(ctx context.Context, facts fact.Set, queries [
 	}
 	var group panics.Group
 	var mu sync.Mutex
-	var nodes []fact.Query
-	var masters []string
+	var others []fact.Query
 	for _, q := range queries {
-		if q.Kind == fact.KindNode {
-			nodes = append(nodes, q)
+		if q.Kind != fact.KindDeprecated {
+			others = append(others, q)
 			continue
 		}
-		masters = append(masters, q.Name)
 		group.Go(func() error {
 			found := fact.Deprecated{}
 			apis, err := cluster.Instance{Server: f.APIServer(q.Name), TLS: config}.Deprecated(ctx)
@@ -147,7 +146,7 @@ func (f *Fleet) observeForUpgrade(ctx context.Context, facts fact.Set, queries [
 		})
 	}
 	_ = group.Wait()
-	if len(nodes) == 0 || len(masters) == 0 {
+	if len(others) == 0 || len(masters) == 0 {
 		return
 	}
 	client, err := f.Kubernetes(ctx, masters)
@@ -155,18 +154,22 @@ func (f *Fleet) observeForUpgrade(ctx context.Context, facts fact.Set, queries [
 		return
 	}
 	defer client.Close()
-	found, err := client.Observe(ctx, nodes)
-	if err != nil {
-		return // the drain step will report the error
-	}
-	for _, q := range nodes {
-		if node, err := found.Node(q.Name); err == nil {
-			facts.Put(q.Key(), node)
+	found, _ := client.Observe(ctx, others) // after an error, the drain step reports the cause
+	for _, q := range others {
+		switch q.Kind {
+		case fact.KindPlacement:
+			facts.Put(q.Key(), survey.Placement(ctx, client))
+		case fact.KindAdditions:
+			facts.Put(q.Key(), survey.Additions(ctx, client, q.Args))
+		default:
+			if node, err := found.Node(q.Name); err == nil {
+				facts.Put(q.Key(), node)
+			}
 		}
 	}
 }
 
-// The method installed returns the hosts with a role on which kinstall already manages resources.
+// installed returns the hosts with a role on which kinstall already manages resources.
 func (f *Fleet) installed(role string, observed plan.Observed) []string {
 	var names []string
 	for _, host := range f.Inventory.With(role) {
@@ -178,7 +181,7 @@ func (f *Fleet) installed(role string, observed plan.Observed) []string {
 	return names
 }
 
-// The method members returns the hosts that may run an etcd member: installed hosts with the etcd
+// members returns the hosts that may run an etcd member: installed hosts with the etcd
 // role, and hosts whose facts show that they were a member.
 func (f *Fleet) members(observed plan.Observed) []string {
 	var names []string

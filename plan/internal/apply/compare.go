@@ -7,6 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/health"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -49,6 +50,9 @@ func (d *Delta) compareStep(step model.Step, facts fact.Set) (model.Item, error)
 	}
 	if host, ok := step.Resource.(resource.Host); ok {
 		change.Record = hostRecord(d.Plan, host.Name, d.Observed)
+		if h, _ := d.Plan.Host(host.Name); h.Has(inventory.RoleMaster) && change.Record.Host != nil {
+			change.Record.Version = d.newest
+		}
 	}
 	if known, ok := facts.Host.State.Record(string(step.Resource.ID())); ok && known.Equal(change.Record) {
 		change.Record = known // the two records are equal, so share one of them to save memory

@@ -11,6 +11,8 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/keys"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/upgrade"
+	"github.com/kinstall/kinstall/plan/internal/workload"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -30,12 +32,14 @@ func (d *Delta) Losses() []model.DestructiveChange {
 		addons.Reverted(),
 		d.EvictedEmptyDirs(),
 		d.shortenedRetention(),
+		upgrade.DroppedFields(d.Plan, d.Observed),
 		model.DestructiveFor("layers-discarded", health.LayerRepairs(d.Health), inventory.ImpactDataLoss, "the repair of image layers on %s discards the writable layers of the containers that use them", "copy the files that you need from these containers first, with `kubectl cp`; volumes are kept"),
 		d.decryptedResources(),
 		d.removedHosts(),
 		d.retiredKeys(),
 		d.removedLogins(),
 		d.DisruptiveSettings(),
+		workload.Outages(d.Workloads),
 	)
 }
 

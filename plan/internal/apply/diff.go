@@ -18,6 +18,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/rolling"
 	"github.com/kinstall/kinstall/plan/internal/settings"
 	"github.com/kinstall/kinstall/plan/internal/upgrade"
+	"github.com/kinstall/kinstall/plan/internal/workload"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/keyring"
 	"github.com/kinstall/kinstall/plan/membership"
@@ -29,6 +30,7 @@ import (
 type Planner interface {
 	Queries(p *model.Index, host string) []fact.Query
 	ElsewhereQueries(*model.Index, inventory.Host) []fact.Query
+	LaterQueries(model.View) []fact.Query
 	StoredQueries(*model.Index, model.Observed) []fact.Query
 	Departures(*model.Index, model.Observed) []model.Departure
 	Diff(model.View) *Delta
@@ -56,6 +58,7 @@ type Delta struct {
 	BlockedAddons []string
 	Upgrade       *upgrade.Upgrade
 	Turns         []rolling.Turn
+	Workloads     []workload.Effect
 
 	Scheme      order.Scheme
 	ReplacedCA  string                         // see Ordinary
@@ -68,6 +71,7 @@ type Delta struct {
 	// the cluster's objects may not match the inventory afterwards.
 	ReplacesData bool
 
+	newest    string        // see upgrade.Newest
 	keyRecord keyset.Record // the fingerprints of the cluster's keys, as the control-plane nodes have recorded them
 }
 
@@ -78,6 +82,7 @@ func (o Ordinary) Diff(v model.View) *Delta {
 	var memberProblems, keyProblems []model.Problem
 	d.Members, memberProblems = etcd.MemberChanges(v)
 	d.Keys, keyProblems = keys.Changes(v.Plan, v.Observed, keys.Stored)
+	d.Problems = append(d.Problems, d.downgradeConflicts()...)
 	guard := etcd.Guard{View: v, Changes: d.Members}
 
 	// Compare: one item for each step. Problems with etcd's data come first, because they cause others.
@@ -106,6 +111,9 @@ func (o Ordinary) Diff(v model.View) *Delta {
 	d.Problems, d.Disruptions = settings.Check(v, d.Problems)
 	d.Postpone()
 	d.snapshotFirst(*cmp.Or(o.Snapshot, new(d.riskyChange())))
+
+	// Forecast: the batches of nodes, and their effect on the workloads.
+	d.Forecast(d.maintenance())
 	return d
 }
 

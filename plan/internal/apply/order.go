@@ -7,6 +7,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/order"
 	"github.com/kinstall/kinstall/plan/internal/rolling"
+	"github.com/kinstall/kinstall/plan/internal/upgrade"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -20,7 +21,7 @@ type Phase struct {
 
 // Ordering returns the view of the delta that the ordering rules work on.
 func (d *Delta) Ordering() *order.Graph {
-	return &order.Graph{View: d.View, Scheme: d.Scheme, Members: d.Members, Keys: d.Keys, Upgrading: d.Upgrade != nil, Items: d.Items, Problems: d.Problems, Edges: d.Edges}
+	return &order.Graph{View: d.View, Scheme: d.Scheme, Members: d.Members, Keys: d.Keys, Upgrading: d.Upgrade != nil, Downgrading: upgrade.IsDowngrade(d.Upgrade), Items: d.Items, Problems: d.Problems, Edges: d.Edges}
 }
 
 // Reorder runs ordering rules on the delta, and keeps the steps, problems and edges that they add.

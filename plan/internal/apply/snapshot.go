@@ -81,6 +81,9 @@ func (d *Delta) riskyChange() Snapshot {
 			members = true
 		}
 	}
+	if upgrade.IsDowngrade(d.Upgrade) {
+		return Snapshot{Label: "downgrade-" + d.Upgrade.Software[0].To, Before: "the downgrade"}
+	}
 	if upgrades && d.Upgrade != nil {
 		if first := d.Upgrade.Software[0]; first.Name == upgrade.Kubernetes || first.Name == "etcd" {
 			return Snapshot{Label: strings.ToLower(first.Name) + "-" + first.To, Before: "the upgrade"}

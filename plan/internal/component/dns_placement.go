@@ -1,6 +1,7 @@
 package component
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -24,4 +25,9 @@ func separateDNSPods(inv *inventory.Inventory, deployment object, replicas int) 
 	}
 	term := map[string]any{"topologyKey": "kubernetes.io/hostname", "labelSelector": deployment.at("spec", "selector")}
 	deployment.set(map[string]any{"requiredDuringSchedulingIgnoredDuringExecution": []any{term}}, "spec", "template", "spec", "affinity", "podAntiAffinity")
+}
+
+// DNSReplicas returns the number of CoreDNS pods.
+func DNSReplicas(inv *inventory.Inventory) int {
+	return cmp.Or(inv.DNS.Replicas, min(2, len(inv.Nodes())))
 }

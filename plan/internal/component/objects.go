@@ -2,7 +2,6 @@ package component
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -208,7 +207,7 @@ func (c *Compiler) dns() {
 				conditional = true
 			}
 		case "Deployment":
-			replicas := cmp.Or(inv.DNS.Replicas, min(2, len(inv.Nodes())))
+			replicas := DNSReplicas(inv)
 			o.set(replicas, "spec", "replicas")
 			if replicas == 1 { // keep the only pod until its successor is ready
 				o.set(0, "spec", "strategy", "rollingUpdate", "maxUnavailable")

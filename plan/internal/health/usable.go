@@ -156,7 +156,22 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 		}
 		all = append(all, Unusable{Code: "dns-not-ready", Step: model.NewStepID(model.Cluster, component.DNSDeployment), Text: text, Hint: hint})
 	}
+	if pod, stuck := stuckRollout(dns); stuck && available {
+		all = append(all, Unusable{Code: "dns-rollout-stuck", Step: model.NewStepID(model.Cluster, component.DNSDeployment),
+			Text: "only its old pods are ready: " + pod.Name + ": " + cmp.Or(pod.Trouble, "not ready yet"), Hint: fact.Hint(pod.Trouble)})
+	}
 	return all
+}
+
+// stuckRollout returns a pod whose template has no ready pod. If other pods are ready, they are
+// from before a change of the Deployment.
+func stuckRollout(pods []fact.ClusterPod) (fact.ClusterPod, bool) {
+	for _, pod := range pods {
+		if !slices.ContainsFunc(pods, func(other fact.ClusterPod) bool { return other.Ready && other.Template == pod.Template }) {
+			return pod, true
+		}
+	}
+	return fact.ClusterPod{}, false
 }
 
 // droppedHint lists likely causes when hosts reach each other but pods don't.

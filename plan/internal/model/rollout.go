@@ -27,6 +27,9 @@ type Rollout struct {
 	// uncordoned after the service passes its health check or is rolled back. If the plan has to
 	// show how many pods the drain evicts, it queries them with fact.Query.Pods.
 	Evacuate string
+	// Batch lists the nodes that are out of service together with this one, including it. It is set
+	// only for a node's maintenance, after which the run waits for the workloads to recover.
+	Batch []string
 	// Timeout limits the wait for the checks in the After field. 0 means the default.
 	Timeout time.Duration
 }

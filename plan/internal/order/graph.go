@@ -14,7 +14,9 @@ type Graph struct {
 	Scheme
 	Members   []membership.Change // planned changes of etcd's member list
 	Keys      []keyring.Change    // planned changes of the encryption keys
-	Upgrading bool
+	Upgrading bool                // a version changes
+	// Downgrading is true, in addition, if Kubernetes returns to the previous minor version.
+	Downgrading bool
 
 	// The rules add to these fields.
 	Items    []model.Item

@@ -52,6 +52,14 @@ var UpgradePhases = []*Phase{
 	PhaseAccess, PhaseWorkers, PhaseObjects, PhaseAddons, PhaseSteps, PhaseCleanup, PhaseDepartures,
 }
 
+// downgradePhases lists the phases of a return to the previous minor version. The API servers change
+// last, for the same reason.
+var downgradePhases = []*Phase{
+	PhaseCAs, PhaseDrain, PhasePreparation, PhaseEtcd, PhaseRuntimes, PhaseNetwork,
+	PhaseWorkers, PhaseBalancers, phaseControlPlaneKubelets, PhaseControllers, PhaseServers,
+	PhaseAccess, PhaseObjects, PhaseAddons, PhaseSteps, PhaseCleanup, PhaseDepartures,
+}
+
 // The phases. Each one's Changes field describes it.
 var (
 	PhaseCAs = &Phase{
@@ -147,6 +155,9 @@ var (
 func (g *Graph) Phases() []*Phase {
 	if g.PhaseList != nil {
 		return g.PhaseList
+	}
+	if g.Downgrading {
+		return downgradePhases
 	}
 	if g.Upgrading {
 		return UpgradePhases

@@ -47,6 +47,12 @@ func (g *Graph) removeHosts() {
 	}
 }
 
+// leavesOneDNSPod reports whether a step may scale CoreDNS down to one replica. A drain can't evict
+// that replica without an outage, but it can move two replicas one after the other.
+func (g *Graph) leavesOneDNSPod(s *model.Step) bool {
+	return s.Resource.ID() == component.DNSDeployment && component.DNSReplicas(g.Plan.Inventory) == 1
+}
+
 // independent returns the steps of the first list that don't depend, even indirectly, on
 // any step of the second list. The steps that write a service's files run during the service's
 // rolling update, so they inherit the service's dependencies.
@@ -97,7 +103,7 @@ func (g *Graph) removeHost(l model.Departure, elsewhere []model.StepID) (stopped
 		change, _ := drain.Diff(g.Observed.Cluster) // can't fail: the node was observed
 		drained := g.Add(model.Cluster, drain, change, nil)
 		for i := range g.Items {
-			if item := &g.Items[i]; item.Change.Changes() && g.LeadsToPods(*item.Step) {
+			if item := &g.Items[i]; item.Change.Changes() && (g.LeadsToPods(*item.Step) || g.leavesOneDNSPod(item.Step)) {
 				g.Wait(item.Step.ID(), drained)
 			}
 		}

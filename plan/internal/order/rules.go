@@ -41,6 +41,7 @@ func Rules() []Rule {
 		{"upgrade-balancers", "load balancers must be able to drain an API server during its upgrade", (*Graph).upgradeBalancers},
 		{DrainedServerRule, "an API server that an interrupted apply left out of the load balancers is updated and added back before the next one restarts", (*Graph).resumeDrainedServer},
 		{"version-skew", "no component may be newer than an API server, so an upgrade changes API servers, controllers, control-plane kubelets and worker kubelets in that order", (*Graph).upgradeInOrder},
+		{"downgrade-order", "no component may be newer than an API server, so a downgrade changes workers, control-plane kubelets, controllers and API servers in that order", (*Graph).downgradeInOrder},
 		{"upgrade-proxies", "kube-proxy is upgraded after its kubelet and all API servers", (*Graph).upgradeProxies},
 		{"add-virtual-ip", "clients switch to a virtual IP only after it is up and in every API server's certificate", (*Graph).virtualIPFirst},
 		{"step-after", "a step block waits for the phase that its `after` names", (*Graph).stepsAfterPhases},

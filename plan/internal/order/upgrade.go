@@ -18,7 +18,7 @@ import (
 // runs it. On a running node, the API server is upgraded before the kubelet. The API server's
 // health check must then not wait for the kubelet, so that dependency is removed.
 func (g *Graph) upgradeInOrder() {
-	if !g.Upgrading {
+	if !g.Upgrading || g.Downgrading {
 		return
 	}
 	items := g.remaining()
@@ -45,7 +45,7 @@ func (g *Graph) upgradeInOrder() {
 
 // upgradeProxies upgrades each kube-proxy after its kubelet and all API servers.
 func (g *Graph) upgradeProxies() {
-	if !g.Upgrading {
+	if !g.Upgrading || g.Downgrading {
 		return
 	}
 	servers := g.planned(controlPlaneNodes(g.Plan.Inventory), layout.PodID(layout.APIServerPod))
@@ -81,7 +81,7 @@ func (g *Graph) prepareUpgrade() {
 // load balancers that kinstall reconfigures to drain each API server.
 func (g *Graph) upgradeBalancers() {
 	balancer, balanced := component.BalancerOf(g.Plan.Inventory)
-	if !g.Upgrading || !balanced || balancer.Asks(g.Plan.Inventory) {
+	if !g.Upgrading || g.Downgrading || !balanced || balancer.Asks(g.Plan.Inventory) {
 		return
 	}
 	balancers := model.StepsOf(g.Items, func(item model.Item) bool {

@@ -42,7 +42,7 @@ func DrainRisks(p *model.Index, observed model.Observed) []model.Problem {
 		found, _ := observed.Cluster.Node(node.Name)
 		for _, pod := range found.Pods {
 			if pod.Budget != "" {
-				way := "drain = false in the rollout block upgrades the kubelet without a drain"
+				way := "add a replica or relax the budget; see docs/guides/maintenance.md for storage systems"
 				if node.Schedule == resource.Drained {
 					way = fmt.Sprintf("add a replica or relax the budget first. `kubectl delete pod -n %s %s` ignores the budget, interrupts the workload and loses the pod's emptyDir data", pod.Namespace, pod.Name)
 				}

@@ -24,8 +24,8 @@ func nextMinor(version string) string {
 // CheckSkew reports components whose current version does not allow an upgrade to the inventory's
 // version. No component may be newer than that version, and each may be older only by its allowed
 // number of minor versions. If the check passes, every step of the upgrade satisfies the Kubernetes
-// version skew policy.
-func CheckSkew(p *model.Index, o model.Observed) []model.Problem {
+// version skew policy. In a downgrade, components may be newer by one minor version.
+func CheckSkew(p *model.Index, o model.Observed, downgrade bool) []model.Problem {
 	target := p.Inventory.Cluster.Version
 	minor := inventory.MinorOf(target)
 	servers := model.ByVersion(p.Versions(o, model.APIServerVersion()))
@@ -45,10 +45,11 @@ func CheckSkew(p *model.Index, o model.Observed) []model.Problem {
 			distance := inventory.MinorsBetween(group.Version, target)
 			what := fmt.Sprintf("%s, but the inventory specifies %s", group.State(program), target)
 			switch {
+			case distance == -1 && downgrade:
 			case distance < 0 && i == 0:
 				newer = true
-				problems = append(problems, model.Problem{Code: "kubernetes-downgrade", Host: group.Place(), Summary: what + ": Kubernetes can't be downgraded to an earlier minor version, which may be unable to read the newer version's data",
-					Hint: fmt.Sprintf("set %s in the cluster block again; apply then upgrades the remaining components. To downgrade, restore an etcd snapshot from before the upgrade into a new cluster", setVersion(group.Version))})
+				problems = append(problems, model.Problem{Code: "kubernetes-downgrade", Host: group.Place(), Summary: what + ": a cluster can go back by only one minor version, because an older one may be unable to read its data",
+					Hint: fmt.Sprintf("set %s in the cluster block again, or restore a backup of the older version into a new cluster", setVersion(group.Version))})
 			case distance < 0 && !newer:
 				problems = append(problems, model.Problem{Code: "component-too-new", Host: group.Place(), Summary: what + ": no component may be newer than the API servers",
 					Hint: fmt.Sprintf("set %s in the cluster block: the API servers are upgraded to it first", setVersion(group.Version))})

@@ -2,7 +2,6 @@
 package reboot
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/apply"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/preflight"
+	"github.com/kinstall/kinstall/plan/internal/workload"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -62,6 +62,23 @@ func (r Planner) Queries(p *model.Index, host string) []fact.Query {
 	return fact.Merge(r.Ordinary.Queries(p, host), pods)
 }
 
+// LaterQueries asks for the placement of all pods if a node may reboot.
+func (r Planner) LaterQueries(v model.View) []fact.Query {
+	for _, h := range v.Plan.Inventory.Nodes() {
+		_, noAPI := v.Observed.Cluster.Node(h.Name)
+		found, err := v.Observed.Facts(h.Name).Reboot()
+		if err == nil && noAPI == nil && r.Options.selects(h.Name) && r.Options.mayReboot(found) {
+			return []fact.Query{{Kind: fact.KindPlacement}}
+		}
+	}
+	return nil
+}
+
+// mayReboot reports whether a selected host needs a step.
+func (o *Options) mayReboot(found fact.Reboot) bool {
+	return !o.IfRequired || o.UpgradePackages || found.Required != "" || found.Record.Open()
+}
+
 // Phases returns the batches. The hosts of a batch wait for the same steps.
 func (Planner) Phases(d *apply.Delta) []apply.Phase {
 	var phases []apply.Phase
@@ -78,7 +95,7 @@ func (Planner) Phases(d *apply.Delta) []apply.Phase {
 
 // Destructive reports only what the reboots cause, and no pending change of the inventory.
 func (Planner) Destructive(d *apply.Delta) []model.DestructiveChange {
-	return slices.Concat(d.EvictedEmptyDirs(), d.DisruptiveSettings())
+	return slices.Concat(d.EvictedEmptyDirs(), d.DisruptiveSettings(), workload.Outages(d.Workloads))
 }
 
 func (o *Options) selects(host string) bool {
@@ -124,7 +141,9 @@ func (r Planner) Diff(v model.View) *apply.Delta {
 	hosts, began := d.skipRebooted(d.candidates())
 	d.addReboots(d.batches(hosts), began)
 	begun := slices.ContainsFunc(hosts, func(h candidate) bool { return h.rank < rankWorker })
-	if s := r.Ordinary.Diff(v).Summary(); s.Changes() > s.Check && !begun && len(hosts) > 0 { // an interrupted run causes changes of its own
+	pending := r.Ordinary.Diff(v)
+	d.Problems = append(d.Problems, refuseDrift(pending, hosts)...)
+	if s := pending.Summary(); s.Changes() > s.Check && !begun && len(hosts) > 0 { // an interrupted run causes changes of its own
 		d.Risks = append(d.Risks, model.Problem{Code: "reboot-pending-changes", Host: model.Cluster, Summary: fmt.Sprintf("the inventory has %s, which a reboot does not apply", english.Count(s.Changes()-s.Check, "pending change")),
 			Hint: "`kinstall plan` shows the pending changes"})
 	}
@@ -185,9 +204,21 @@ func (d *run) candidates() []candidate {
 			d.Problems = append(d.Problems, model.Problem{Code: "reboot-record-unreadable", Host: name, Summary: err.Error()})
 		}
 		rebooted := found.Record.Stage == fact.RebootBegun && found.Record.BootID != observation.Facts.Host.BootID
-		hosts = append(hosts, candidate{Host: h, Reboot: found, rebooted: rebooted, rank: d.rankOf(h, found.Record)})
+		c := candidate{Host: h, Reboot: found, rebooted: rebooted, rank: d.rankOf(h, found.Record)}
+		if rebooted && (found.Required != "" || d.expired(found.Record)) { // it is out of service, and may need another reboot
+			c.rebooted, c.Record.Stage = false, fact.RebootPending
+		}
+		if d.expired(c.Record) && c.rank > rankResumedWorker {
+			c.Record = fact.RebootRecord{}
+		}
+		hosts = append(hosts, c)
 	}
 	return hosts
+}
+
+// expired reports whether a record's run is too old to be resumed.
+func (d *run) expired(r fact.RebootRecord) bool {
+	return d.options.Now.Sub(r.Run) > fact.MaintenanceExpires
 }
 
 // changedServices returns the services that an apply would add to a host or remove from it.
@@ -241,26 +272,26 @@ func isBastion(inv *inventory.Inventory, h inventory.Host) bool {
 }
 
 // skipRebooted removes the hosts that need nothing: those that an interrupted run has finished, and
-// with IfRequired those that need no reboot. It also returns the start time of the run, which is
-// that of the interrupted run if there is one.
+// with IfRequired all others, unless they need a reboot. It also returns the start time of the run,
+// which is that of the interrupted run if there is one.
 func (d *run) skipRebooted(hosts []candidate) ([]candidate, time.Time) {
 	o := d.options
 	var open time.Time
 	for _, h := range hosts {
-		if h.Record.Open() && h.Record.Run.After(open) {
+		if h.Record.Open() && !d.expired(h.Record) && h.Record.Run.After(open) {
 			open = h.Record.Run
 		}
 	}
 	var done []string
 	hosts = slices.DeleteFunc(hosts, func(h candidate) bool {
-		if !open.IsZero() && h.Record.Stage == fact.RebootDone && !h.Record.Run.Before(open) {
+		if !open.IsZero() && h.Record.Stage == fact.RebootDone && !h.Record.Run.Before(open) && h.Required == "" {
 			done = append(done, h.Name)
 			return true
 		}
 		if o.IfRequired && h.Unknown != "" {
 			d.Risks = append(d.Risks, model.Problem{Code: "reboot-need-unknown", Host: h.Name, Summary: "may need a reboot: " + h.Unknown, Hint: "check the host, or omit -if-required"})
 		}
-		return o.IfRequired && !o.UpgradePackages && h.Required == "" && !h.Record.Open()
+		return !o.mayReboot(h.Reboot)
 	})
 	if len(done) > 0 {
 		d.Risks = append(d.Risks, model.Problem{Code: "reboot-resumed", Host: model.Cluster, Summary: fmt.Sprintf("this run resumes the rolling reboot of %s, and skips the hosts that it finished: %s", open.Format("2006-01-02 15:04 UTC"), model.FirstNames(done)),
@@ -275,21 +306,20 @@ func (d *run) skipRebooted(hosts []candidate) ([]candidate, time.Time) {
 // batches orders the hosts, and groups those that reboot at the same time. The first worker
 // reboots alone, as in any rolling update.
 func (d *run) batches(hosts []candidate) [][]candidate {
-	inv := d.Plan.Inventory
-	size := max(1, inv.Rollout.Workers.Of(len(inv.Hosts)-len(inv.With(inventory.RoleMaster))))
-	size = min(size, cmp.Or(d.options.Parallelism, size))
-	slices.SortStableFunc(hosts, func(a, b candidate) int { return cmp.Compare(a.rank, b.rank) })
+	byName, ranked := map[string]candidate{}, map[priority][]string{}
+	for _, h := range hosts {
+		byName[h.Name], ranked[h.rank] = h, append(ranked[h.rank], h.Name)
+	}
+	alone := func(rank priority) [][]string { return slices.Collect(slices.Chunk(ranked[rank], 1)) }
 	var batches [][]candidate
-	workers := 0
-	for i, h := range hosts {
-		if h.rank == rankWorker {
-			workers++
+	for _, names := range slices.Concat(alone(rankResumedAlone), [][]string{ranked[rankResumedWorker]},
+		workload.Batches(d.View, ranked[rankWorker], d.options.Parallelism), alone(rankAlone), alone(rankLeader)) {
+		var batch []candidate
+		for _, name := range names {
+			batch = append(batch, byName[name])
 		}
-		last := len(batches) - 1
-		if i > 0 && hosts[i-1].rank == h.rank && (h.rank == rankResumedWorker || h.rank == rankWorker && workers > 2 && len(batches[last]) < size) {
-			batches[last] = append(batches[last], h)
-		} else {
-			batches = append(batches, []candidate{h})
+		if len(batch) > 0 {
+			batches = append(batches, batch)
 		}
 	}
 	return batches

@@ -13,6 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/etcd"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/preflight"
+	"github.com/kinstall/kinstall/plan/internal/workload"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -32,9 +33,11 @@ func (d *run) addReboots(batches [][]candidate, began time.Time) {
 	b := d.newBuilder(began)
 	var after []model.StepID
 	var rebooting []inventory.Host
+	var stops [][]workload.Maintenance
 	for _, batch := range batches {
 		var names []string
 		var ids []model.StepID
+		var nodes []workload.Maintenance
 		for _, h := range batch {
 			names = append(names, h.Name)
 		}
@@ -44,12 +47,14 @@ func (d *run) addReboots(batches [][]candidate, began time.Time) {
 			d.Items, ids = append(d.Items, item), append(ids, item.Step.ID())
 			if r, _ := item.Step.Resource.(resource.Reboot); !r.Finish {
 				rebooting = append(rebooting, h.Host)
+				nodes = append(nodes, workload.Maintenance{Node: h.Name, Verb: "reboots", Drain: item.Step.Rollout.Evacuate != ""})
 			}
 		}
-		after = ids
+		after, stops = ids, append(stops, nodes)
 		slices.Sort(after)
 	}
 	d.addOutages(rebooting)
+	d.Forecast(stops)
 }
 
 func (d *run) newBuilder(began time.Time) *builder {
@@ -93,6 +98,9 @@ func (b *builder) item(h candidate, batch []string) model.Item {
 		r.Runtime = component.RuntimeOf(inv).Unit
 		if drains(inv) {
 			rollout.Evacuate = h.Name
+		}
+		if begun || !b.apiIsDown() {
+			rollout.Batch = batch
 		}
 	}
 	if component.OnVirtualAddress(inv, h.Host) && len(inv.LoadBalancer.Hosts) > 1 {
@@ -196,7 +204,7 @@ func (b *builder) checkDrain(name string) {
 	for _, pod := range node.Pods {
 		if pod.Budget != "" {
 			b.Risks = append(b.Risks, model.Problem{Code: "drain-budget", Host: name, Summary: fmt.Sprintf("the disruption budget %s currently forbids evicting %s: the drain stops the rolling reboot after %s", pod.Budget, pod, b.Plan.Inventory.Rollout.DrainTimeout),
-				Hint: "add a replica or relax the budget; drain = false in the rollout block reboots nodes without a drain"})
+				Hint: "add a replica or relax the budget; see docs/guides/maintenance.md for storage systems"})
 		}
 	}
 }
@@ -233,6 +241,7 @@ func (b *builder) fields(host string, r resource.Reboot, rollout model.Rollout) 
 	add(&then, r.Pods != nil, "start a pod")
 	add(&then, (rollout.Evacuate != "" || node.Unschedulable) && !stays, "uncordon")
 	add(&then, stays, "keep the existing cordon")
+	add(&then, rollout.Batch != nil, "wait for the workloads")
 	fields := []resource.Field{{Name: "before", After: strings.Join(first, ", ")}, {Name: "held back", After: strings.Join(r.Held, ", ")}, {Name: "after", After: strings.Join(then, ", ")}}
 	return slices.DeleteFunc(fields, func(f resource.Field) bool { return f.After == "" })
 }

@@ -35,6 +35,8 @@ type Turn struct {
 	// Inconclusive is true if this member's health checks can pass even if the change breaks nodes.
 	// Such a member can't be the canary of its group. See rollout.Member.
 	Inconclusive bool
+	// Batch numbers the batches of a group from 1. It is 0 if the group has no fixed batches.
+	Batch int
 }
 
 // KeptFile is a file that a rolling update replaces.

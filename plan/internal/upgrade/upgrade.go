@@ -18,6 +18,10 @@ type Upgrade struct {
 	Software []Upgraded
 	// Risks are warnings that a plan shows first.
 	Risks []string
+	// Downgrades is the API servers' version if they return to the previous minor version, or "".
+	Downgrades string
+	// Undo is set if the API servers get a newer minor version.
+	Undo *Reversibility
 
 	minor bool // Kubernetes changes its minor version
 }
@@ -49,7 +53,7 @@ func (u *Upgrade) Title() string {
 	word := "Downgrade"
 	for _, s := range u.Software {
 		all = append(all, s.String())
-		if inventory.CompareVersions(s.From[0], s.To) < 0 {
+		if inventory.CompareVersions(s.From[0], s.To) < 0 && u.Downgrades == "" {
 			word = "Upgrade"
 		}
 	}
@@ -88,11 +92,17 @@ func Of(p *model.Index, o model.Observed) *Upgrade {
 		if inventory.CompareVersions(s.From[len(s.From)-1], target) > 0 && !u.minor {
 			u.Risks = append(u.Risks, fmt.Sprintf("downgrade: Kubernetes changes from %s to %s, and loses the bug fixes in between", s.From[len(s.From)-1], target))
 		}
-		if len(preflight.CheckSkew(p, o)) == 0 {
+		servers := model.DistinctVersions(p.Versions(o, model.APIServerVersion()))
+		if last := len(servers) - 1; last >= 0 && inventory.MinorsBetween(target, servers[last]) == 1 {
+			u.Downgrades = servers[last]
+		} else if len(preflight.CheckSkew(p, o, false)) == 0 {
 			u.Risks = append(u.Risks, skewFixed(p, o)...)
 			u.Risks = append(u.Risks, deprecatedAPIs(p, o)...)
 			if u.minor {
 				u.Risks = append(u.Risks, p.Inventory.UpgradeWarnings()...)
+			}
+			if last >= 0 && inventory.MinorsBetween(servers[0], target) == 1 {
+				u.Undo = undoOf(p.Inventory, servers[0])
 			}
 		}
 	}
@@ -114,6 +124,9 @@ func Of(p *model.Index, o model.Observed) *Upgrade {
 
 // ChangesKubernetes reports whether the version of Kubernetes changes.
 func ChangesKubernetes(u *Upgrade) bool { return u != nil && u.Software[0].Name == Kubernetes }
+
+// IsDowngrade reports whether Kubernetes returns to the previous minor version.
+func IsDowngrade(u *Upgrade) bool { return u != nil && u.Downgrades != "" }
 
 // skewFixed warns about components that already have the target minor version while an API server
 // is still older. Such a version skew is not supported, but it does not block the upgrade. The
@@ -145,8 +158,12 @@ func Queries(p *model.Index, o model.Observed) []fact.Query {
 		return nil
 	}
 	var queries []fact.Query
-	for _, f := range p.Versions(o, model.APIServerVersion()) {
-		queries = append(queries, fact.Query{Kind: fact.KindDeprecated, Name: f.Host})
+	if u.Downgrades != "" {
+		queries = downgradeQueries(u)
+	} else {
+		for _, f := range p.Versions(o, model.APIServerVersion()) {
+			queries = append(queries, fact.Query{Kind: fact.KindDeprecated, Name: f.Host})
+		}
 	}
 	for _, host := range p.Hosts() {
 		if p.DrainsForUpgrade(o, host) {
@@ -194,10 +211,13 @@ func Check(u *Upgrade, p *model.Index, o model.Observed) []model.Problem {
 	if !ChangesKubernetes(u) {
 		return problems
 	}
-	skew := preflight.CheckSkew(p, o)
+	skew := preflight.CheckSkew(p, o, u.Downgrades != "")
 	problems = append(problems, skew...)
 	if len(skew) > 0 {
 		return problems // skip the other checks, because the user must apply a different version first
+	}
+	if u.Downgrades != "" {
+		problems = append(problems, checkDowngrade(u, p, o)...)
 	}
 	if u.minor {
 		problems = append(problems, preflight.CheckLeftOut(p, o)...)

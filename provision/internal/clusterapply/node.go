@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/internal/drain"
 	"github.com/kinstall/kinstall/provision/internal/step"
@@ -32,7 +33,12 @@ func (ap *Appliers) Node(ctx context.Context, t *step.Task, n resource.Node) (fa
 	if err := client.ApplyNode(patching, n); err != nil || n.Schedule != resource.Drained {
 		return fact.Record{}, err
 	}
-	err = drain.Node(ctx, ap.Session, ap.Nodes, n.Name, 0, t.Report)
+	if found, _ := ap.Delta.Observed.Cluster.Node(n.Name); len(found.Pods) > 0 {
+		err = drain.Check(ctx, ap.Session, n.Name, inventory.CheckBefore, t.Report)
+	}
+	if err == nil {
+		err = drain.Node(ctx, ap.Session, ap.Nodes, n.Name, t.Report)
+	}
 	if found, unknown := ap.Delta.Observed.Cluster.Node(n.Name); err != nil && (unknown != nil || !found.Unschedulable) {
 		err = errors.Join(err, ap.Nodes.Uncordon(ctx, n.Name, resource.CordonForState))
 	}
@@ -47,12 +53,18 @@ func (ap *Appliers) RemoveNode(ctx context.Context, _ *step.Task, o resource.Orp
 // Drain cordons and drains the node of a host that is being removed. If the drain fails,
 // Drain uncordons the node, unless the node was already cordoned for another reason.
 func (ap *Appliers) Drain(ctx context.Context, t *step.Task, d resource.Drain) (fact.Record, error) {
+	// The checks may fail for good once a node is drained, so an interrupted removal skips them.
+	if found, _ := ap.Delta.Observed.Cluster.Node(d.Node); found.Cordon == "" {
+		if err := drain.Check(ctx, ap.Session, d.Node, inventory.CheckBefore, t.Report); err != nil {
+			return fact.Record{}, err
+		}
+	}
 	nodes := ap.Nodes
 	own, err := nodes.Cordon(ctx, d.Node, resource.CordonForDeparture)
 	if err != nil {
 		return fact.Record{}, err
 	}
-	err = drain.Node(ctx, ap.Session, ap.Nodes, d.Node, 0, t.Report)
+	err = drain.Node(ctx, ap.Session, ap.Nodes, d.Node, t.Report)
 	if err != nil && own {
 		err = errors.Join(err, nodes.Uncordon(ctx, d.Node, resource.CordonForDeparture))
 	}

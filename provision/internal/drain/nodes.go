@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/internal/step"
 )
@@ -20,9 +21,9 @@ type Nodes interface {
 	Cordon(ctx context.Context, node, why string) (own bool, err error)
 	// Uncordon removes a cordon only if it was set for the same reason.
 	Uncordon(ctx context.Context, node, why string) error
-	// Drain evicts the pods of a cordoned node and waits until they are gone. For the time
-	// "spare", it does not evict the last ready replica of a workload.
-	Drain(ctx context.Context, node string, spare time.Duration, report func(string)) error
+	// Drain evicts the pods of a cordoned node and waits until they are gone. It evicts the
+	// last ready replica of a workload only if the plan has announced that outage.
+	Drain(ctx context.Context, node string, report func(string)) error
 	// Remove deletes a Node object.
 	Remove(ctx context.Context, node string) error
 }
@@ -48,15 +49,12 @@ func (e Cluster) Uncordon(ctx context.Context, node, why string) error {
 }
 
 // Drain implements Nodes.
-func (e Cluster) Drain(ctx context.Context, node string, spare time.Duration, report func(string)) error {
+func (e Cluster) Drain(ctx context.Context, node string, report func(string)) error {
 	client, err := e.API(ctx)
 	if err != nil {
 		return err
 	}
-	if spare > 0 {
-		return client.DrainSparingReplicas(ctx, node, spare, report)
-	}
-	return client.Drain(ctx, node, report)
+	return client.DrainKeepingReplicas(ctx, node, announced(e.Delta), report)
 }
 
 // Remove implements Nodes.
@@ -64,18 +62,34 @@ func (e Cluster) Remove(ctx context.Context, node string) error {
 	return e.Patch(ctx, func(ctx context.Context, client *cluster.Client) error { return client.DeleteNode(ctx, node) })
 }
 
+// announced returns a function that reports whether the plan has announced a workload's outage.
+func announced(d *plan.Delta) func(workload string) bool {
+	outages := map[string]bool{}
+	for _, e := range d.Workloads {
+		outages[e.Workload] = e.Outage
+	}
+	return func(workload string) bool { return outages[workload] }
+}
+
 // errStopped is the cause of a wait that was canceled because the run is stopping.
 var errStopped = errors.New("interrupted")
 
+// within returns a context that ends after a timeout of the rollout block, or when the run is stopped.
+func within(ctx context.Context, s *step.Session, limit time.Duration, setting string) (context.Context, func()) {
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s (%s)", limit, setting))
+	ctx, giveUp := context.WithCancelCause(ctx)
+	forget := context.AfterFunc(s.Stopping, func() { giveUp(errStopped) })
+	return ctx, func() { forget(); giveUp(nil); cancel() }
+}
+
 // Node evicts the pods of a cordoned node and waits until they have terminated. It fails after
 // drain_timeout, or when the run is stopped.
-func Node(ctx context.Context, s *step.Session, nodes Nodes, node string, spare time.Duration, report func(string)) error {
-	limit := cmp.Or(s.Fleet.Inventory.Rollout.DrainTimeout, drainTimeout)
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s (drain_timeout)", limit))
+func Node(ctx context.Context, s *step.Session, nodes Nodes, node string, report func(string)) error {
+	if err := awaitJobs(ctx, s, node, report); err != nil {
+		return err
+	}
+	ctx, cancel := within(ctx, s, cmp.Or(s.Fleet.Inventory.Rollout.DrainTimeout, drainTimeout), "drain_timeout")
 	defer cancel()
-	ctx, giveUp := context.WithCancelCause(ctx)
-	defer giveUp(nil)
-	defer context.AfterFunc(s.Stopping, func() { giveUp(errStopped) })()
 	report("evicting its pods")
-	return nodes.Drain(ctx, node, spare, report)
+	return nodes.Drain(ctx, node, report)
 }

@@ -58,22 +58,6 @@ var StopAPIServer = fmt.Sprintf(`if [ -n "$pod" ]; then
 	%sfi
 `, plan.APIServerPort, service.KillOldPod)
 
-// findAPIServer is a script that sets $pids to the processes of the API server's pod.
-var findAPIServer = service.FindOldPodScript(resource.StaticPod{Name: APIServerPod}, "") +
-	`pids=$([ -z "$pod" ] || cat "$pod"/*/cgroup.procs 2>/dev/null || true)
-[ -n "$pids" ] || exit 0
-`
-
-// PauseAPIServer is a script that suspends the host's API server, and waits for etcd to commit that
-// server's last writes. A separate process resumes the server after 3 s, even if kinstall is killed.
-var PauseAPIServer = findAPIServer + `setsid sh -c 'sleep 3; kill -CONT "$@"' resume $pids </dev/null >/dev/null 2>&1 &
-kill -STOP $pids
-sleep 0.3
-`
-
-// ResumeAPIServer is a script that ends the pause of PauseAPIServer.
-var ResumeAPIServer = findAPIServer + "kill -CONT $pids\n"
-
 // Restarted is the line that ReturnScript prints if it restarts the service.
 const Restarted = "restarted"
 

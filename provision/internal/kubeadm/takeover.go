@@ -10,11 +10,11 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
-	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/internal/check"
+	"github.com/kinstall/kinstall/provision/internal/drain"
 	"github.com/kinstall/kinstall/provision/internal/hostapply"
 	"github.com/kinstall/kinstall/provision/internal/step"
 )
@@ -53,51 +53,11 @@ func (ap *Appliers) Displace(t *step.Task) string {
 }
 
 // Release prepares the cluster for an item that replaces one of kubeadm's pods by a unit.
-func (ap *Appliers) Release(ctx context.Context, item plan.Item, report func(string)) error {
-	if !ap.Runs(item) {
-		return nil
-	}
-	switch item.Step.Resource.ID().Name() {
-	case EtcdUnit:
-		ap.transferLeadershipLosslessly(ctx, item.Step.Host, report)
-	case ProxyUnit: // the node's rules stay in effect until the unit starts
+func (ap *Appliers) Release(ctx context.Context, item plan.Item, _ func(string)) error {
+	if ap.Runs(item) && item.Step.Resource.ID().Name() == ProxyUnit { // the node's rules stay in effect until the unit starts
 		return ap.changeForTakeover(ctx, func(ctx context.Context, c *cluster.Client) error { return c.ReleaseKubeProxy(ctx, item.Step.Host) })
 	}
 	return nil
-}
-
-// transferLeadershipLosslessly moves etcd's leadership away from a host. A leader drops the writes
-// that arrive during the transfer, so the API servers are suspended for that second.
-//
-// Errors are ignored: a leader that stops also transfers its leadership, and suspended API servers
-// resume by themselves.
-func (ap *Appliers) transferLeadershipLosslessly(ctx context.Context, host string, report func(string)) {
-	ctx, cancel := ap.Fleet.WithTimeout(ctx, step.PatchTimeout)
-	defer cancel()
-	members, config, err := ap.Etcd(ctx)
-	if err != nil || len(members) < 2 {
-		return
-	}
-	if leader, _ := cluster.LeaderName(ctx, members, config); leader != host {
-		return
-	}
-	onServers := func(label, script string) {
-		var group panics.Group
-		for _, name := range ap.Fleet.HostsWith(inventory.RoleMaster) {
-			group.Go(func() error {
-				m, err := ap.Fleet.Connect(ctx, name)
-				if err != nil {
-					return err
-				}
-				return m.Script(ctx, label, script)
-			})
-		}
-		_ = group.Wait()
-	}
-	report("transferring etcd's leadership")
-	onServers("suspend the API server", PauseAPIServer)
-	_ = cluster.TransferLeadership(ctx, members, config, host)
-	onServers("resume the API server", ResumeAPIServer)
 }
 
 // changeForTakeover makes a change through the API. It waits as long as a health check, because an
@@ -140,7 +100,7 @@ func (ap *Appliers) returnService(ctx context.Context, m *fleet.Machine, r resou
 		return err
 	}
 	if name == EtcdUnit && !ap.Facts(m.Host.Name).Host.State.RunByKubeadm(string(r.Service)) {
-		ap.transferLeadershipLosslessly(ctx, m.Host.Name, report)
+		drain.Leadership(ctx, ap.Session, m.Host.Name, report)
 	}
 	// Record the change first. After an interruption, an apply then takes the service over again.
 	m.State.Put(r.Service, fact.Record{Digest: fact.KubeadmDigest})

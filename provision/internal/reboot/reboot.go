@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"time"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
@@ -22,15 +21,12 @@ import (
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
-// replicaTimeout limits how long a drain spares the last ready replica of a workload. The other
-// replicas may never become ready, for example because no node has capacity.
-const replicaTimeout = 2 * time.Minute
-
 // Appliers reboots the hosts of one run.
 type Appliers struct {
 	*step.Session
 	Checks          check.Checker
 	Nodes           drain.Nodes
+	Maintenance     *drain.Maintenance
 	UpgradePackages func(ctx context.Context, t *step.Task, held []string) error
 }
 
@@ -82,6 +78,11 @@ func (ap *Appliers) Reboot(ctx context.Context, t *step.Task, r resource.Reboot)
 	if err := ap.returnToService(ctx, t, r); err != nil {
 		return fact.Record{}, err
 	}
+	if err := ap.UntilStopped(ctx, func(ctx context.Context) error {
+		return ap.Maintenance.End(ctx, t.Step.Host, *t.Step.Rollout, t.Report)
+	}); err != nil {
+		return fact.Record{}, err
+	}
 	return fact.Record{}, recordReboot(ctx, t.Machine, fact.RebootRecord{Stage: fact.RebootDone, Run: r.Run})
 }
 
@@ -130,6 +131,12 @@ func (ap *Appliers) prepareReboot(ctx context.Context, t *step.Task, r resource.
 	if err := checkOthers(); err != nil {
 		return false, err
 	}
+	if r.Begun { // the interrupted run has already waited for the workloads, and may have stopped the API
+		rollout.Batch = nil
+	}
+	if err := ap.Maintenance.Begin(ctx, t.Step.Host, rollout, t.Report); err != nil {
+		return false, err
+	}
 	if node := rollout.Evacuate; node != "" {
 		if _, err := ap.Nodes.Cordon(ctx, node, resource.CordonForTurn); err != nil {
 			return false, err
@@ -139,7 +146,7 @@ func (ap *Appliers) prepareReboot(ctx context.Context, t *step.Task, r resource.
 				ap.warnOutOfService(t, ap.Nodes.Uncordon(ctx, node, resource.CordonForTurn))
 			}
 		}()
-		if err := drain.Node(ctx, ap.Session, ap.Nodes, node, min(ap.Fleet.Scaled(replicaTimeout), ap.Fleet.Inventory.Rollout.DrainTimeout/2), t.Report); err != nil {
+		if err := drain.Node(ctx, ap.Session, ap.Nodes, node, t.Report); err != nil {
 			return false, err
 		}
 	}
@@ -157,6 +164,9 @@ func (ap *Appliers) prepareReboot(ctx context.Context, t *step.Task, r resource.
 		if found, err := facts.Reboot(); err != nil || found.Required == "" && found.Unknown == "" {
 			return false, err
 		}
+	}
+	if err := ap.Maintenance.AwaitReplicas(ctx, t.Step.Host, rollout, t.Report); err != nil {
+		return false, err
 	}
 	return true, checkOthers() // the drain and the upgrade can take minutes
 }
@@ -199,14 +209,14 @@ func (ap *Appliers) handOver(ctx context.Context, t *step.Task, r resource.Reboo
 	if !r.Member {
 		return nil
 	}
-	t.Report("transferring etcd's leadership")
+	drain.Leadership(ctx, ap.Session, host, t.Report)
 	ctx, cancel := ap.Fleet.WithTimeout(ctx, step.PatchTimeout)
 	defer cancel()
 	members, config, err := ap.Etcd(ctx)
 	if err != nil {
 		return err
 	}
-	return cluster.TransferLeadership(ctx, members, config, host)
+	return cluster.TransferLeadership(ctx, members, config, host) // fails if the host is still the leader
 }
 
 // returnToService undoes the cordon and handOver. It also undoes those of an interrupted run.

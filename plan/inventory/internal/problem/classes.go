@@ -216,6 +216,9 @@ var (
 	EmptyStep = NewClass(hcl.DiagError, "Empty step",
 		"A step installs and runs nothing.",
 		"Add packages, files, a unit or a script (run).")
+	InvalidCheck = NewClass(hcl.DiagError, "Invalid check",
+		"A check block is incomplete, mixes a script with a condition, or has a condition that does not compile.",
+		"Set api_version, kind and condition, or set run.")
 	IdleSettings = NewClass(hcl.DiagError, "Settings for a component that the host does not run",
 		"A pool or host configures a kubelet or container runtime that the host does not run.",
 		"Remove the block, or give the host a role that runs it.")

@@ -41,7 +41,8 @@ type release struct {
 }
 
 // Releases returns the supported minor versions, newest first. Never change the minor version of a
-// row's etcd or containerd, because that would upgrade existing clusters.
+// row's etcd or containerd, because that would upgrade existing clusters. The row below must support
+// a row's etcd, so that an upgrade can be undone.
 func Releases() []release {
 	return []release{
 		{"1.37", "1.37.3", "2027-10-28", "3.7.5", "3.5.24", "3.7", "2.3.9", "2.3", "3.10.2"},
@@ -95,19 +96,20 @@ func PatchOf(minor string) string {
 // DefaultsFor returns the default component versions for a Kubernetes version. Pass "" for a
 // cluster without Kubernetes.
 //
-// The lock file lists the versions that an existing cluster runs. If it lists a newer minor version
-// of containerd than the default, the cluster keeps that minor version. A cluster without
-// Kubernetes always keeps its minor versions of containerd and etcd.
+// The lock file lists the versions that an existing cluster runs. The cluster keeps its minor version
+// of containerd if Kubernetes supports it, and so too a newer etcd, which can't be downgraded. A
+// cluster without Kubernetes always keeps both.
 func DefaultsFor(kubernetes string, lock *lock.Lock) release {
 	defaults, ok := ReleaseOf(kubernetes)
 	if !ok {
 		defaults = Releases()[0]
 	}
+	own := defaults
 	for _, r := range Releases() {
-		if lock.Pins("containerd/containerd", MinorOf(r.Containerd)) && (!ok || CompareVersions(r.Containerd, defaults.Containerd) > 0) {
+		if lock.Pins("containerd/containerd", MinorOf(r.Containerd)) && (!ok || CompareVersions(r.Containerd, own.ContainerdMin) >= 0) {
 			defaults.Containerd = r.Containerd
 		}
-		if !ok && lock.Pins("etcd-io/etcd", MinorOf(r.Etcd)) {
+		if lock.Pins("etcd-io/etcd", MinorOf(r.Etcd)) && (!ok || CompareVersions(r.Etcd, own.Etcd) > 0 && EtcdFits(r.Etcd, kubernetes) == nil) {
 			defaults.Etcd = r.Etcd
 		}
 	}

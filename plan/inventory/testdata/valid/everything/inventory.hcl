@@ -193,8 +193,24 @@ preparation {
 }
 
 rollout {
-  workers       = "25%"
-  drain_timeout = "90s"
+  workers          = "25%"
+  drain_timeout    = "90s"
+  wait_for_jobs    = "6h"
+  recovery_timeout = "1h"
+  failure_domain   = "example.com/rack"
+
+  check "volumes" {
+    when        = ["after"]
+    api_version = "longhorn.io/v1beta2"
+    kind        = "Volume"
+    namespace   = "longhorn-system"
+    labels      = { tier = "production" }
+    condition   = "object.status.robustness == 'healthy'"
+  }
+
+  check "pool" {
+    run = "zpool status -x | grep -q healthy"
+  }
 }
 
 host "master" {

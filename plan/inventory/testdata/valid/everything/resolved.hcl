@@ -262,9 +262,28 @@ preparation {
 }
 
 rollout {
-  workers       = "25%"
-  drain         = true
-  drain_timeout = "1m30s"
+  workers          = "25%"
+  drain            = true
+  drain_timeout    = "1m30s"
+  wait_for_jobs    = "6h"
+  recovery_timeout = "1h"
+  failure_domain   = "example.com/rack"
+
+  check "volumes" {
+    when        = ["after"]
+    condition   = "object.status.robustness == 'healthy'"
+    api_version = "longhorn.io/v1beta2"
+    kind        = "Volume"
+    namespace   = "longhorn-system"
+    labels = {
+      tier = "production"
+    }
+  }
+
+  check "pool" {
+    when = ["before", "after"]
+    run  = "zpool status -x | grep -q healthy"
+  }
 }
 
 host "master-0" {

@@ -34,6 +34,7 @@ runtime "docker" {
 }
 
 pool "large" {
+  batch  = "1"
   labels = { size = "large", "node-role.kubernetes.io/control-plane" = null }
   taints = ["size=large:NoSchedule"]
 

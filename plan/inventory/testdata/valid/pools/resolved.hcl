@@ -123,14 +123,21 @@ preparation {
 }
 
 rollout {
-  workers       = "10%"
-  drain         = true
-  drain_timeout = "5m"
+  workers          = "10%"
+  drain            = true
+  drain_timeout    = "5m"
+  recovery_timeout = "10m"
+  failure_domain   = "topology.kubernetes.io/zone"
+}
+
+pool "large" {
+  batch = "1"
 }
 
 host "m" {
   address = "10.0.0.1"
   roles   = ["etcd", "master"]
+  pool    = "large"
   labels = {
     "node-role.kubernetes.io/control-plane" = null
     size                                    = "large"
@@ -199,6 +206,7 @@ host "w-a" {
 host "w-b" {
   address = "10.0.0.13"
   roles   = ["worker"]
+  pool    = "large"
   labels = {
     name = "b"
   }

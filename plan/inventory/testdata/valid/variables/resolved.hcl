@@ -88,9 +88,11 @@ preparation {
 }
 
 rollout {
-  workers       = "10%"
-  drain         = true
-  drain_timeout = "5m"
+  workers          = "10%"
+  drain            = true
+  drain_timeout    = "5m"
+  recovery_timeout = "10m"
+  failure_domain   = "topology.kubernetes.io/zone"
 }
 
 host "m" {

@@ -1,0 +1,71 @@
+package fact
+
+import (
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// KindPlacement queries where the pods of the whole cluster run, and where else they could run.
+// Query.Name is unused.
+const KindPlacement Kind = "placement"
+
+// Placement is the answer to a KindPlacement query. If the query failed, only Err is set.
+type Placement struct {
+	Time  time.Time
+	Nodes []PlacementNode
+	Pods  []PlacedPod // without the pods that have ended or are terminating
+	Err   string
+}
+
+// Amounts maps resources to quantities, in thousandths of their unit.
+type Amounts map[corev1.ResourceName]int64
+
+// PlacementNode is a node as the scheduler sees it.
+type PlacementNode struct {
+	Name        string
+	Labels      map[string]string
+	Taints      []corev1.Taint // without the taint of a cordon
+	Allocatable Amounts
+	Ready       bool
+	// Cordoned is true if the node stays unschedulable after its maintenance.
+	Cordoned bool
+}
+
+// PodRole says what the loss of a pod means.
+type PodRole int
+
+// The roles of pods.
+const (
+	Replica  PodRole = iota // one instance of a service
+	Job                     // runs to completion
+	NodeOnly                // a DaemonSet's pod or a static pod, which never moves
+)
+
+// PlacedPod holds the properties of a pod that decide the effect of a drain.
+type PlacedPod struct {
+	Workload string // such as "Deployment shop/web"
+	Role     PodRole
+	Node     string // "" if the pod is not scheduled
+	Ready    bool
+	Started  time.Time
+	Requests Amounts // includes one of the resource "pods"
+
+	NodeSelector map[string]string
+	NodeAffinity *corev1.NodeSelector
+	Tolerations  []corev1.Toleration
+	// Volumes holds the node affinities of the pod's persistent volumes.
+	Volumes []*corev1.NodeSelector
+	// Apart lists the topology keys in which the pod's required anti-affinity allows only one replica.
+	Apart  []string
+	Budget *Budget // shared by all pods of the budget; nil if there is none
+}
+
+// Budget is a PodDisruptionBudget.
+type Budget struct {
+	Name    string
+	Allowed int // how many pods may be evicted now
+}
+
+// Placement returns the placement of all pods.
+func (s Set) Placement() (Placement, error) { return get[Placement](s.answers, KindPlacement, "") }

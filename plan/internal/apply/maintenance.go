@@ -1,0 +1,134 @@
+package apply
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/upgrade"
+	"github.com/kinstall/kinstall/plan/internal/workload"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// LaterQueries returns the cluster queries that depend on the first answers: those of a minor
+// upgrade, and the placement of all pods if the plan evicts any.
+func (Ordinary) LaterQueries(v model.View) []fact.Query {
+	queries := upgrade.Queries(v.Plan, v.Observed)
+	hasPods := func(name string) bool {
+		node, _ := v.Observed.Cluster.Node(name) // only a node that will be drained lists its pods
+		return len(node.Pods) > 0
+	}
+	if slices.ContainsFunc(queries, func(q fact.Query) bool { return q.Pods }) || slices.ContainsFunc(v.Plan.Hosts(), hasPods) ||
+		slices.ContainsFunc(v.Leaving, func(l model.Departure) bool { return !l.Forgotten && hasPods(l.Name) }) {
+		queries = append(queries, fact.Query{Kind: fact.KindPlacement})
+	}
+	return queries
+}
+
+// maintenance is the stage that puts the kubelets of a minor upgrade into batches. It returns the
+// drains of the apply, in order.
+func (d *Delta) maintenance() [][]workload.Maintenance {
+	var final []workload.Maintenance
+	for _, item := range d.Items {
+		if node := drainedNode(item); node != "" && item.Step.Rollout == nil {
+			verb := "is drained"
+			if _, leaves := item.Step.Resource.(resource.Drain); leaves {
+				verb = "is removed"
+			}
+			final = append(final, workload.Maintenance{Node: node, Verb: verb, Drain: true, Final: true})
+		}
+	}
+	drains := [][]workload.Maintenance{final}
+	if !upgrade.ChangesKubernetes(d.Upgrade) {
+		return drains
+	}
+	items := model.ItemsByID(d.Items)
+	groups, verb := []string{model.GroupControlPlaneKubelets, model.GroupWorkerKubelets}, "is upgraded"
+	if upgrade.IsDowngrade(d.Upgrade) {
+		slices.Reverse(groups)
+		verb = "is downgraded"
+	}
+	for _, group := range groups {
+		turns, batches := d.kubeletBatches(group, items)
+		for i, batch := range batches {
+			var drained []workload.Maintenance
+			for _, host := range batch {
+				turn := &d.Turns[turns[host]]
+				step := items[turn.Step].Step
+				rollout := *step.Rollout // copy, because the plan must not change
+				rollout.Batch, step.Rollout, turn.Batch = batch, &rollout, i+1
+				if rollout.Evacuate != "" {
+					drained = append(drained, workload.Maintenance{Node: host, Verb: verb, Drain: true})
+				}
+			}
+			drains = append(drains, drained)
+		}
+	}
+	return drains
+}
+
+// kubeletBatches returns the batches of the Ready nodes in a group whose kubelet changes its minor
+// version, and the index of each one's turn. The nodes that an interrupted apply has drained come
+// first, because their pods may have no other node.
+func (d *Delta) kubeletBatches(group string, items map[model.StepID]*model.Item) (turns map[string]int, batches [][]string) {
+	turns = map[string]int{}
+	var resumed, others []string
+	for i, turn := range d.Turns {
+		step := items[turn.Step].Step
+		if turn.Group != group || turn.Down || turn.Unchanged || turn.Inconclusive || step.Resource.ID() != layout.UnitID(layout.KubeletUnit) {
+			continue
+		}
+		node, _ := d.Observed.Cluster.Node(step.Host)
+		version := cmp.Or(model.KubeletVersion(d.Observed, step.Host), d.Plan.Inventory.Cluster.Version)
+		if !node.Ready || inventory.MinorsBetween(version, d.Plan.Inventory.Cluster.Version) == 0 {
+			continue
+		}
+		if turns[step.Host] = i; node.Cordon == resource.CordonForTurn {
+			resumed = append(resumed, step.Host)
+		} else {
+			others = append(others, step.Host)
+		}
+	}
+	if group == model.GroupControlPlaneKubelets {
+		return turns, slices.Collect(slices.Chunk(append(resumed, others...), 1))
+	}
+	if len(resumed) > 0 {
+		batches = append(batches, resumed)
+	}
+	return turns, append(batches, workload.Batches(d.View, others, 0)...)
+}
+
+// Forecast is the stage that predicts the effect of the batches on the user's workloads.
+func (d *Delta) Forecast(batches [][]workload.Maintenance) {
+	placement, err := d.Observed.Cluster.Placement()
+	switch {
+	case err != nil: // no pod stops, or the API is down
+	case placement.Err != "":
+		d.Problems = append(d.Problems, model.Problem{Code: "workloads-unknown", Host: model.Cluster, Summary: "can't check the effect on workloads: " + placement.Err,
+			Hint: "run the command again; `kinstall status` shows whether the API is healthy"})
+	default:
+		d.Workloads = workload.Forecast(placement, batches, d.Plan.Inventory.Rollout.WaitForJobs > 0)
+	}
+}
+
+// NodeChecks returns the user's checks that the apply runs.
+func (d *Delta) NodeChecks() []*inventory.NodeCheck {
+	checks := d.Plan.Inventory.Rollout.Checks
+	switch {
+	case slices.ContainsFunc(d.Items, func(item model.Item) bool { return item.Step.Rollout != nil && item.Step.Rollout.Batch != nil }):
+		return checks
+	case !slices.ContainsFunc(d.Items, func(item model.Item) bool { return drainedNode(item) != "" && item.Step.Rollout == nil }):
+		return nil
+	}
+	var before []*inventory.NodeCheck // the nodes stay out of service
+	for _, c := range checks {
+		if only := *c; slices.Contains(c.When, inventory.CheckBefore) {
+			only.When = []string{inventory.CheckBefore}
+			before = append(before, &only)
+		}
+	}
+	return before
+}

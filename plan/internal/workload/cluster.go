@@ -1,0 +1,226 @@
+package workload
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	scheduling "k8s.io/component-helpers/scheduling/corev1"
+	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
+	"k8s.io/klog/v2"
+
+	"github.com/kinstall/kinstall/plan/fact"
+)
+
+// cluster is a copy of a placement in which pods can be moved.
+type cluster struct {
+	nodes   []*node
+	byName  map[string]*node
+	byLabel map[[2]string][]*node
+	next    int // where the search for a node starts, so that it does not scan the full nodes again
+}
+
+type node struct {
+	fact.PlacementNode
+	object *corev1.Node // for Kubernetes' matchers
+	free   fact.Amounts
+	pods   []*pod
+	out    *Maintenance // nil while the node is in service
+}
+
+type pod struct {
+	fact.PlacedPod
+	app  *app
+	node *node
+}
+
+// app is a workload.
+type app struct {
+	name     string
+	pods     []*pod
+	ready    int
+	stranded bool
+	// domains counts the pods for each label of their nodes, for the keys of their anti-affinity.
+	domains map[[2]string]int
+}
+
+func newCluster(p fact.Placement) *cluster {
+	c := &cluster{byName: map[string]*node{}, byLabel: map[[2]string][]*node{}}
+	for _, found := range p.Nodes {
+		n := &node{PlacementNode: found, object: &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: found.Name, Labels: found.Labels}}, free: fact.Amounts{}}
+		maps.Copy(n.free, found.Allocatable)
+		c.nodes, c.byName[n.Name] = append(c.nodes, n), n
+		for key, value := range n.Labels {
+			c.byLabel[[2]string{key, value}] = append(c.byLabel[[2]string{key, value}], n)
+		}
+	}
+	apps := map[string]*app{}
+	for _, found := range p.Pods {
+		a := apps[found.Workload]
+		if a == nil {
+			a = &app{name: found.Workload, domains: map[[2]string]int{}}
+			apps[a.name] = a
+		}
+		one := &pod{PlacedPod: found, app: a}
+		a.pods = append(a.pods, one)
+		if one.Ready {
+			a.ready++
+		}
+		one.move(c.byName[found.Node])
+	}
+	return c
+}
+
+// move puts a pod on another node. Without a node, the pod is pending.
+func (p *pod) move(to *node) {
+	if from := p.node; from != nil {
+		from.pods = slices.DeleteFunc(from.pods, func(other *pod) bool { return other == p })
+		p.count(-1)
+	}
+	if p.node = to; to != nil {
+		to.pods = append(to.pods, p)
+		p.count(1)
+	} else if p.Ready {
+		p.Ready = false
+		p.app.ready--
+	}
+}
+
+func (p *pod) count(sign int) {
+	for name, amount := range p.Requests {
+		p.node.free[name] -= int64(sign) * amount
+	}
+	for _, key := range p.Apart {
+		if value, ok := p.node.Labels[key]; ok {
+			p.app.domains[[2]string{key, value}] += sign
+		}
+	}
+}
+
+// The scheduler's filters, in the order in which find applies them. If no node passes all of them,
+// the last filter that rejects a node is the most useful explanation.
+const (
+	filterNone = iota
+	filterAffinity
+	filterTaints
+	filterApart
+	filterCapacity
+)
+
+const onLocalVolume = "on a local volume"
+
+// find returns a node in service that a pod fits on. If there is none, it returns the reason, as the
+// end of a sentence.
+func (c *cluster) find(p *pod) (*node, string) {
+	candidates := c.candidates(p)
+	affinity := nodeaffinity.NewRequiredNodeAffinity(p.NodeSelector, &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: p.NodeAffinity}})
+	var volumes []*nodeaffinity.LazyErrorNodeSelector
+	for _, v := range p.Volumes {
+		volumes = append(volumes, nodeaffinity.NewLazyErrorNodeSelector(v))
+	}
+	reached, lacking, most := filterNone, corev1.ResourceName(""), int64(0)
+	for i := range candidates {
+		n := candidates[(c.next+i)%len(candidates)]
+		if n.out != nil || !n.Ready || n.Cordoned || slices.ContainsFunc(volumes, func(v *nodeaffinity.LazyErrorNodeSelector) bool {
+			matches, _ := v.Match(n.object) // an invalid selector matches no node
+			return !matches
+		}) {
+			continue
+		}
+		if matches, _ := affinity.Match(n.object); !matches {
+			reached = max(reached, filterAffinity)
+		} else if _, found := scheduling.FindMatchingUntoleratedTaint(klog.Logger{}, n.Taints, p.Tolerations, repels, true); found {
+			reached = max(reached, filterTaints)
+		} else if p.hasReplicaNear(n) {
+			reached = max(reached, filterApart)
+		} else if name := p.lacks(n); name != "" {
+			if reached = filterCapacity; lacking == "" || name == lacking {
+				lacking, most = name, max(most, n.free[name])
+			}
+		} else {
+			c.next += i + 1
+			return n, ""
+		}
+	}
+	switch {
+	case reached == filterCapacity && lacking == corev1.ResourcePods:
+		return nil, "and the other nodes have their maximum number of pods"
+	case reached == filterCapacity:
+		return nil, fmt.Sprintf("and no other node has capacity: a pod needs %s %s, and at most %s are free", quantity(lacking, p.Requests[lacking]), unit(lacking), quantity(lacking, most))
+	case reached == filterApart:
+		return nil, "and its anti-affinity allows no other node"
+	case reached == filterTaints:
+		return nil, "and it does not tolerate the taints of the other nodes"
+	case len(volumes) > 0 && reached == filterNone:
+		return nil, onLocalVolume
+	case reached == filterAffinity || len(p.NodeSelector) > 0:
+		return nil, "and no other node matches its node selector or affinity"
+	}
+	return nil, "and no other node is in service"
+}
+
+// candidates returns a superset of the nodes that match a pod's node selector and volumes. Without
+// it, each pod on a local volume would scan all nodes.
+func (c *cluster) candidates(p *pod) []*node {
+	all := c.nodes
+	narrow := func(key, value string) {
+		if some := c.byLabel[[2]string{key, value}]; len(some) < len(all) {
+			all = some
+		}
+	}
+	for key, value := range p.NodeSelector {
+		narrow(key, value)
+	}
+	for _, v := range p.Volumes {
+		if len(v.NodeSelectorTerms) != 1 {
+			continue
+		}
+		for _, r := range v.NodeSelectorTerms[0].MatchExpressions {
+			if r.Operator == corev1.NodeSelectorOpIn && len(r.Values) == 1 {
+				narrow(r.Key, r.Values[0])
+			}
+		}
+	}
+	return all
+}
+
+func repels(t *corev1.Taint) bool { return t.Effect != corev1.TaintEffectPreferNoSchedule }
+
+// hasReplicaNear reports whether another replica keeps the pod off a node.
+func (p *pod) hasReplicaNear(n *node) bool {
+	return slices.ContainsFunc(p.Apart, func(key string) bool {
+		value, labeled := n.Labels[key]
+		others := p.app.domains[[2]string{key, value}]
+		if p.node != nil && p.node.Labels[key] == value {
+			others--
+		}
+		return labeled && others > 0
+	})
+}
+
+// lacks returns a resource of which a node has too little for the pod, or "".
+func (p *pod) lacks(n *node) (first corev1.ResourceName) {
+	for name, amount := range p.Requests {
+		if amount > 0 && n.free[name] < amount && (first == "" || name < first) {
+			first = name
+		}
+	}
+	return first
+}
+
+func quantity(name corev1.ResourceName, milli int64) string {
+	if name == corev1.ResourceMemory || name == corev1.ResourceEphemeralStorage {
+		return fmt.Sprintf("%d MiB", milli/1000>>20)
+	}
+	return strconv.FormatFloat(float64(milli)/1000, 'f', -1, 64)
+}
+
+func unit(name corev1.ResourceName) string {
+	if name == corev1.ResourceCPU {
+		return "CPUs"
+	}
+	return "of " + string(name)
+}

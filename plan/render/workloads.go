@@ -1,0 +1,76 @@
+package render
+
+import (
+	"fmt"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/kinstall/kinstall/plan"
+)
+
+// NodeCheck is one of the user's checks before or after the maintenance of each node.
+type NodeCheck struct {
+	Name string   `json:"name"`
+	When []string `json:"when"` // "before", "after" or both
+	Text string   `json:"text"` // the condition and its objects, or the script
+}
+
+func nodeChecksOf(d *plan.Delta) []NodeCheck {
+	var checks []NodeCheck
+	for _, c := range d.NodeChecks() {
+		text := "each " + c.Kind
+		if c.Namespace != "" {
+			text += " in " + c.Namespace
+		}
+		if len(c.Labels) > 0 {
+			text += " with " + labels.Set(c.Labels).String()
+		}
+		if text += " has " + strings.Join(strings.Fields(c.Condition), " "); c.Run != "" {
+			text = "the node runs: " + c.Run
+		}
+		checks = append(checks, NodeCheck{c.Name, c.When, text})
+	}
+	return checks
+}
+
+func (c NodeCheck) line() string {
+	return fmt.Sprintf("check %q, %s each node: %s", c.Name, strings.Join(c.When, " and "), c.Text)
+}
+
+// shownWorkloads is the number of workloads without an outage that a short plan lists.
+const shownWorkloads = 20
+
+// workloadLines returns the lines of the section "workloads". The outages come first.
+func (doc *Document) workloadLines(verbose bool) (outages, others []string) {
+	for _, e := range doc.Workloads {
+		if e.Outage {
+			outages = append(outages, e.Summary)
+		} else {
+			others = append(others, e.Summary)
+		}
+	}
+	if more := len(others) - shownWorkloads; more > 0 && !verbose {
+		others = append(others[:shownWorkloads], fmt.Sprintf("and %d more without an outage", more))
+	}
+	for _, c := range doc.NodeChecks {
+		others = append(others, c.line())
+	}
+	return outages, others
+}
+
+// workloads prints the effects on the user's applications, and the user's checks.
+func (t *text) workloads() {
+	outages, others := t.doc.workloadLines(t.options.Verbose)
+	if len(outages)+len(others) == 0 {
+		return
+	}
+	t.line(span{bold, "# workloads"})
+	for _, line := range outages {
+		t.message(line)
+	}
+	for _, line := range others {
+		t.hanging(plain, "    ", spaces(bodyIndent), line)
+	}
+	t.line()
+}
