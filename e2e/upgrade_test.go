@@ -52,9 +52,9 @@ spec:
   ports: [{port: 80, targetPort: 8080, nodePort: 30080}]
 `
 
-// TestUpgrade upgrades a cluster by one minor version while clients query the API and a Service ten
-// times per second. First, a version that fails to start is rolled back on the first control-plane
-// node. kinstall is killed three times during the upgrade.
+// TestUpgrade upgrades a cluster by one minor version, goes back, and upgrades it again. Meanwhile,
+// clients read and write the API and query a Service, each ten times per second. First, a version
+// that fails to start is rolled back on the first control-plane node.
 func TestUpgrade(t *testing.T) {
 	partOf(t, "changes")
 	shared, err := prepared()
@@ -80,6 +80,47 @@ func TestUpgrade(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	previous, current := fmt.Sprintf("%q", before[1:]), fmt.Sprintf("%q", after[1:])
+	w.mustKubectl(t, "create", "namespace", "writes")
+
+	// A moment has come when its command succeeds on one of the machines.
+	type moment struct {
+		what     string
+		machines []string
+		command  string
+	}
+	const begun, manifest = "/run/upgrade-begun", "/etc/kubernetes/manifests/kube-apiserver.yaml"
+	newKubelet := func(machines []string) moment {
+		return moment{"the kubelet", machines, "[ /usr/local/bin/kubelet -nt " + begun + " ]"}
+	}
+	// change applies the inventory, after one killed apply for each moment. No request may fail.
+	change := func(t *testing.T, version string, kills ...moment) {
+		balancer := addresses["emei"] + ":8443"
+		polls := []func() *poller{w.poll(t, "the API through the balancer", balancer, "/version"), w.pollURL(t, "the service", "http://"+addresses["emei"]+":30080/")}
+		writes := w.writes(t, w.administrator(t), balancer)
+		for _, host := range all {
+			w.ssh(t, host, "touch "+begun)
+		}
+		for _, kill := range kills {
+			b := w.begin(t, "apply", "-yes", "-lock-timeout", "2m", w.inventory)
+			on := holds(t, w, b, 8*time.Minute, kill.machines, kill.command)
+			b.kill(t)
+			t.Logf("killed at %s, after %s: %s on %s is new", time.Now().Format(time.TimeOnly), time.Since(b.begin).Round(time.Second), kill.what, on)
+			sound(t, w, all)
+		}
+		t.Logf("the last apply took %s", w.apply(t, "-lock-timeout", "2m").elapsed.Round(time.Second))
+		for _, stop := range polls {
+			if p := stop(); len(p.Lost) > 0 {
+				t.Errorf("%s: %v", p, p.Lost)
+			}
+		}
+		if seen := writes(); len(seen.Lost) > 0 {
+			t.Errorf("failed writes: %v", seen.Lost)
+		}
+		upgradedTo(t, w, all, version)
+		w.unchanged(t)
+	}
+
 	tell(t, []chapter{
 		{"a version that the source lacks", func(t *testing.T) {
 			defer w.write(t, string(good))
@@ -93,54 +134,55 @@ func TestUpgrade(t *testing.T) {
 		}},
 		{"a version that does not start", func(t *testing.T) { badVersion(t, w, shared.mirror.Dir, string(good)) }},
 		{"killed three times", func(t *testing.T) {
-			w.edit(t, fmt.Sprintf("%q", components.PreviousKubernetes), fmt.Sprintf("%q", components.Default().Kubernetes))
-			r := w.run(t, "plan", w.inventory)
-			if want := "# Upgrade of Kubernetes " + strings.TrimPrefix(before, "v") + " → " + strings.TrimPrefix(after, "v"); r.code != 0 || !strings.Contains(r.stdout, want) {
-				t.Fatalf("the plan lacks %q: %s", want, r)
-			}
-			api := w.poll(t, "the API through the balancer", addresses["emei"]+":8443", "/version")
-			service := w.pollURL(t, "the service", "http://"+addresses["emei"]+":30080/")
-			const begun = "/run/upgrade-begun"
-			for _, host := range all {
-				w.ssh(t, host, "touch "+begun)
-			}
-			begin := time.Now()
-			for _, moment := range []struct {
-				what     string
-				machines []string
-				command  string
-			}{
-				{"an API server's manifest", masters, hasText("/etc/kubernetes/manifests/kube-apiserver.yaml", after)},
-				{"a control-plane node's kubelet", masters, "[ /usr/local/bin/kubelet -nt " + begun + " ]"},
-				{"a worker's kubelet", workers, "[ /usr/local/bin/kubelet -nt " + begun + " ]"},
-			} {
-				b := w.begin(t, "apply", "-yes", "-lock-timeout", "2m", w.inventory)
-				on := holds(t, w, b, 8*time.Minute, moment.machines, moment.command)
-				b.kill(t)
-				t.Logf("killed at %s, after %s: %s on %s is new", time.Now().Format("15:04:05"), time.Since(b.begin).Round(100*time.Millisecond), moment.what, on)
-				sound(t, w, all)
-			}
-			r = w.apply(t, "-lock-timeout", "2m")
-			t.Logf("the fourth apply took %s; in all %s", r.elapsed.Round(100*time.Millisecond), time.Since(begin).Round(100*time.Millisecond))
-			for _, stop := range []func() *poller{api, service} {
-				p := stop()
-				t.Log(p)
-				if len(p.Lost) > 0 {
-					t.Errorf("lost: %v", p.Lost)
-				}
-			}
-			upgradedTo(t, w, all, after)
-			w.unchanged(t)
+			w.edit(t, previous, current)
+			w.expectPlan(t, "# Upgrade of Kubernetes "+before[1:]+" → "+after[1:], "To undo this upgrade, set version = "+previous)
+			change(t, after, moment{"an API server's manifest", masters, hasText(manifest, after)}, newKubelet(masters), newKubelet(workers))
 		}},
-		{"a downgrade is refused", func(t *testing.T) {
-			w.write(t, string(good))
-			r := w.run(t, "apply", "-yes", w.inventory)
-			if shown := strings.Join(strings.Fields(r.stdout+r.stderr), " "); r.code != 1 || !strings.Contains(shown, "Kubernetes can't be downgraded to an earlier minor version") {
-				t.Errorf("%s", r)
+		{"objects that the previous version lacks", func(t *testing.T) {
+			w.edit(t, current, previous)
+			w.create(t, newerObjects)
+			if r := w.run(t, "apply", "-yes", w.inventory); r.code != 1 || !strings.Contains(oneLine(r.stdout), "has no API for DeviceTaintRule newer [downgrade-unreadable]") {
+				t.Fatalf("the downgrade was not refused: %s", r)
 			}
-			upgradedTo(t, w, all, after)
+			w.mustKubectl(t, "delete", "devicetaintrule", "newer")
+			w.expectPlan(t, "# Downgrade of Kubernetes "+after[1:]+" → "+before[1:])
+		}},
+		{"the way back is killed three times", func(t *testing.T) {
+			change(t, before, newKubelet(workers), newKubelet(masters), moment{"an API server's manifest", masters, hasText(manifest, before)})
+			if !slices.ContainsFunc(masters, func(host string) bool {
+				return strings.Contains(w.ssh(t, host, "ls /var/lib/etcd-backups"), "before-downgrade")
+			}) {
+				t.Error("no snapshot was taken")
+			}
+		}},
+		{"upgraded again, with etcd", func(t *testing.T) {
+			w.edit(t, previous, current)
+			w.edit(t, fmt.Sprintf("%q", components.Previous().Etcd), fmt.Sprintf("%q", components.Default().Etcd))
+			change(t, after)
 		}},
 	})
+}
+
+// newerObjects has an object whose API the previous minor version does not serve by default.
+const newerObjects = `
+apiVersion: resource.k8s.io/v1
+kind: DeviceTaintRule
+metadata: {name: newer}
+spec:
+  taint: {key: example.com/broken, effect: NoSchedule}
+`
+
+func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
+
+// expectPlan checks that a plan succeeds and has the given texts, regardless of line breaks.
+func (w *world) expectPlan(t *testing.T, texts ...string) {
+	t.Helper()
+	r := w.mustRun(t, "plan", w.inventory)
+	for _, text := range texts {
+		if !strings.Contains(oneLine(r.stdout), text) {
+			t.Fatalf("the plan lacks %q: %s", text, r)
+		}
+	}
 }
 
 // The function `sound` checks that no kubelet is newer than the oldest API server.
