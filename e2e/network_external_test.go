@@ -9,13 +9,15 @@ import (
 )
 
 // TestNetworkExternal disables kube-proxy and installs the user's own pod network as an add-on.
-// kinstall must not set up kube-proxy or a pod network of its own, either before or after the
-// add-on is installed.
+// kinstall must not set up kube-proxy or a pod network of its own. Once the inventory names the
+// add-on, apply must check the network.
 func TestNetworkExternal(t *testing.T) {
 	partOf(t, "networks")
 	w := networkWorld(t, "e2e-external", `network "external" {}`)
 	w.edit(t, "kube_proxy {\n", "kube_proxy {\n  mode = \"none\"\n")
-	w.apply(t)
+	if r := w.apply(t); strings.Contains(r.stdout, "pods start on") || !strings.Contains(r.stdout, "The pod network is unchecked") {
+		t.Errorf("an installation without a network: %s", r)
+	}
 	subnets := podCIDRs(t, w)
 	for host := range networkHosts() {
 		if subnets[host] == "" {
@@ -64,6 +66,14 @@ func TestNetworkExternal(t *testing.T) {
 	if r := w.apply(t); !strings.Contains(r.stdout, "No changes") {
 		t.Errorf("a second apply: %s", r)
 	}
+
+	w.edit(t, `network "external" {}`, `network "external" { addon = "network" }`)
+	if r := w.run(t, "apply", "-yes", w.inventory); r.code != 1 || !strings.Contains(oneLine(r.stderr), "can't reach the API at its service address") {
+		t.Errorf("a network without Services: %s", r)
+	}
+	w.edit(t, "  mode = \"none\"\n", "")
+	w.apply(t)
+	w.unchanged(t)
 }
 
 // ownNetwork returns a typical CNI manifest: a DaemonSet that writes the CNI configuration on every

@@ -15,6 +15,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/order"
+	"github.com/kinstall/kinstall/plan/internal/podnetwork"
 	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/internal/rolling"
 	"github.com/kinstall/kinstall/plan/internal/upgrade"
@@ -120,6 +121,9 @@ const KubeletUnit = layout.KubeletUnit
 
 // DNSPods selects the pods of the cluster DNS in a fact.KindPods query.
 const DNSPods = component.DNSPods
+
+// CodeNetworkUnchecked is the code of the risk that an apply does not check the pod network.
+const CodeNetworkUnchecked = podnetwork.CodeUnchecked
 
 // CheckPods selects the pods that test the pod network in a fact.KindPods query.
 const CheckPods = component.CheckPods

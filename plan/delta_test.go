@@ -7,6 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -82,6 +83,9 @@ func TestDeltaOfFreshMachines(t *testing.T) {
 			t.Errorf("%s: %d items for %d steps", name, len(delta.Items), len(p.Steps))
 		}
 		for _, item := range delta.Items {
+			if item.Step.Resource.ID() == component.UsableGate && !inv.Network.Bridged() {
+				continue // nothing installs a pod network, so it is not checked
+			}
 			if kind := item.Step.Resource.ID().Kind(); item.Change.Action == resource.NoOp && kind != "link" && kind != "routes" && kind != "podmtu" && kind != "policyrules" && kind != "host" && kind != "firewalld" {
 				t.Errorf("%s: nothing to do for %s", name, item.Step.ID())
 			}

@@ -62,6 +62,9 @@ func settingsPlan(t *testing.T, e edits) *Plan {
 		t.Fatalf("%v\n%s", diags, text)
 	}
 	files := operatorFiles(inv)
+	for _, a := range inv.Addons { // each add-on is a DaemonSet with the name of its file
+		files[a.Manifests[0]] = []byte("{apiVersion: apps/v1, kind: DaemonSet, metadata: {namespace: kube-system, name: " + strings.TrimPrefix(a.Manifests[0], "/") + "}}")
+	}
 	if tokens := component.StaticTokens(inv); tokens != "" {
 		files[tokens] = []byte("0123456789abcdef0123456789abcdef,anna,1\n")
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 
@@ -33,6 +34,9 @@ func (a *app) printReport(c *cli.Context, file string, approved *approvedPlan, d
 	if report.Count(provision.Failed) == 0 && !report.Interrupted {
 		fmt.Fprintln(a.Out, paint("1", reportTitle(c.Command.Name)+" complete: "+summarizeSteps(report)+"."))
 		fmt.Fprint(a.Out, skippedHostsText(delta))
+		if i := slices.IndexFunc(delta.Risks, func(p plan.Problem) bool { return p.Code == plan.CodeNetworkUnchecked }); i >= 0 {
+			fmt.Fprintf(a.Out, "The pod network is unchecked: %s.\n", delta.Risks[i].Hint)
+		}
 		if delta.Plan.Inventory.Kubernetes() && c.Command.Name == "apply" && c.String("kubeconfig") == "" {
 			fmt.Fprintf(a.Out, "To use the cluster: kinstall kubeconfig %s -out kubeconfig\n", file)
 		}

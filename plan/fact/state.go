@@ -81,6 +81,8 @@ type Record struct {
 	// The field Unproven is true from the start of a service until it passes its health check. If
 	// an apply is interrupted in between, the next apply runs the check.
 	Unproven bool `json:"unproven,omitempty"`
+	// Network is set for the add-on that provides the pod network.
+	Network bool `json:"network,omitempty"`
 	// Ranges is set for static routes. It lists network prefixes that together cover the
 	// destinations of the installed routes, and no other addresses.
 	Ranges []string `json:"ranges,omitempty"`
@@ -126,7 +128,7 @@ func (r Record) Empty() bool {
 // Equal reports whether both records would be serialized identically. A nil map or slice therefore
 // equals an empty one.
 func (r Record) Equal(other Record) bool {
-	return r.Digest == other.Digest && r.Content == other.Content && r.Version == other.Version && r.Started == other.Started && r.Unproven == other.Unproven && r.Addon == other.Addon &&
+	return r.Digest == other.Digest && r.Content == other.Content && r.Version == other.Version && r.Started == other.Started && r.Unproven == other.Unproven && r.Network == other.Network && r.Addon == other.Addon &&
 		slices.Equal(r.After, other.After) && slices.Equal(r.Images, other.Images) && r.Timeout == other.Timeout && slices.Equal(r.Ranges, other.Ranges) && r.Host.equal(other.Host) &&
 		maps.Equal(r.Files, other.Files) && maps.Equal(r.Inputs, other.Inputs)
 }

@@ -30,6 +30,9 @@ type Addon struct {
 	// IgnoreChanges maps KIND or KIND/NAME to field paths. See IgnoredFields.
 	IgnoreChanges map[string][]string
 
+	// API is the address at which the add-on's pods reach the API. It is set only for a pod network
+	// that replaces kube-proxy, because such a network can't use the API's Service.
+	API   Endpoint
 	Block hcl.Range // position of the addon block in the inventory, for error messages
 }
 
@@ -126,11 +129,38 @@ func (r *rules) addons() {
 		}
 		above = append(above, a.Name)
 	}
+	if n := &r.inv.Network; n.Addon != "" && r.Good(&n.Addon) && !slices.Contains(above, n.Addon) {
+		r.Report(problem.UnknownAddon.At(r.Subject(&n.Addon, n), "There is no add-on %q.", n.Addon).Advise("Name the addon block that installs the pod network, or remove the attribute."))
+	}
 	for _, removed := range r.inv.RemovedAddons {
 		if r.Good(&removed.Name) && slices.Contains(above, removed.Name) {
 			r.Report(problem.RemovedAddonDefined.At(r.Subject(&removed.Name, removed), "The add-on %q has both an addon block and a removed block.", removed.Name))
 		}
 	}
+}
+
+// networkFirst moves the add-on that provides the pod network, and those that it needs, before all
+// others, which then wait for it. The inventory must be valid.
+func (inv *Inventory) networkFirst() {
+	name := inv.Network.Addon
+	if name == "" {
+		return
+	}
+	needed := []string{name}
+	var first, rest []*Addon
+	for _, a := range slices.Backward(inv.Addons) {
+		if slices.Contains(needed, a.Name) {
+			needed, first = append(needed, a.After...), slices.Insert(first, 0, a)
+			continue
+		}
+		if rest = slices.Insert(rest, 0, a); !slices.Contains(a.After, name) {
+			a.After = append(a.After, name)
+		}
+	}
+	if inv.KubeProxy.Mode == "none" {
+		first[len(first)-1].API = inv.NodeEndpoint()
+	}
+	inv.Addons = append(first, rest...)
 }
 
 // taggedImage accepts only image references with a tag. An imported archive does not keep the

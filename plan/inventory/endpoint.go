@@ -27,6 +27,14 @@ func (e Endpoint) String() string {
 	return net.JoinHostPort(e.Host, strconv.Itoa(e.Port))
 }
 
+// NodeEndpoint returns the address at which every node reaches the API without a Service.
+func (inv *Inventory) NodeEndpoint() Endpoint {
+	if inv.BalancesLocally() {
+		return Endpoint{Host: LocalAddress, Port: inv.LoadBalancer.Port}
+	}
+	return inv.Cluster.Endpoint
+}
+
 func endpoint() schema.Kind {
 	return schema.Parsed("HOST:PORT", func(_ schema.Env, s string) (Endpoint, *problem.Problem) { return parseEndpoint(s) })
 }

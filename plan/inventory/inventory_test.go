@@ -333,8 +333,8 @@ func TestSchemaExamples(t *testing.T) {
 		t.Run(b.Name, func(t *testing.T) {
 			mustLoad(t, base(b.Example))
 			for _, a := range b.Attrs {
-				if a.Refusal != nil || a.Name == "token_file" || a.Name == "abac_policy_file" {
-					continue // these attributes are valid only together with allow_static_tokens or allow_abac
+				if a.Refusal != nil || a.Name == "token_file" || a.Name == "abac_policy_file" || a.Name == "addon" {
+					continue // these attributes are valid only together with allow_static_tokens, allow_abac or an addon block
 				}
 				label := ""
 				if b.Label != nil {

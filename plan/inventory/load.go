@@ -111,6 +111,9 @@ func (d *decoder) inventory(path string, body *hclsyntax.Body, opts Options) *In
 		inv.Hosts = append(inv.Hosts, h.resolve(d))
 	}
 	inv.Places = places(root, body, hosts)
+	if !d.Diags.HasErrors() {
+		inv.networkFirst()
+	}
 	if opts.Availability && !d.Diags.HasErrors() {
 		(&rules{decoder: d, inv: inv, hosts: hosts}).singlePointsOfFailure()
 	}

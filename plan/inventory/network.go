@@ -65,6 +65,8 @@ type Network struct {
 	// is the version of kube-router, without a leading "v".
 	Policies        bool
 	PoliciesVersion string
+	// Addon names the add-on that provides an external network, or is "".
+	Addon string
 }
 
 // Bridged reports whether kinstall installs the network. Each node then has a bridge for its pod
@@ -110,7 +112,7 @@ func networkBlock() *schema.Block {
 	return &schema.Block{
 		Name: "network",
 		Doc:  "The pod network (CNI), which connects pods on different hosts. The default is `routes`.",
-		Label: &schema.Label{Name: "KIND", Doc: "`routes`: a bridge on every node, with static routes between the nodes. `flannel`: flannel connects the nodes' bridges. `bird`: nodes exchange routes with OSPF or BGP. `openvswitch`: Open vSwitch tunnels. `external`: kinstall installs no network, and you install one with your own manifests. To choose a kind, see [Networks](../guides/networks.md).",
+		Label: &schema.Label{Name: "KIND", Doc: "`routes`: a bridge on every node, with static routes between the nodes. `flannel`: flannel connects the nodes' bridges. `bird`: nodes exchange routes with OSPF or BGP. `openvswitch`: Open vSwitch tunnels. `external`: kinstall installs no network, and you install one yourself or as an add-on. To choose a kind, see [Networks](../guides/networks.md).",
 			Kind: schema.Choice(NetworkKinds()...)},
 		Example: `network "flannel" {
   backend = "vxlan"
@@ -148,6 +150,9 @@ func networkBlock() *schema.Block {
 				Computed: "`" + schema.Quoted(upstream.DefaultKubeRouter) + "` with policies",
 				Doc:      "kube-router's version, without a leading v.",
 				Example:  schema.Quoted(upstream.DefaultKubeRouter)},
+			{Name: "addon", Kind: schema.Text("name", schema.DNSLabel), Labels: []string{NetworkExternal},
+				Doc:     "The add-on that provides the pod network. Other add-ons wait for it, and apply ends when pods reach each other. See [Use your own CNI plugin](../guides/networks.md#use-your-own-cni-plugin).",
+				Example: `"cilium"`},
 		},
 	}
 }

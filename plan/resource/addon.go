@@ -13,6 +13,7 @@ type Addon struct {
 	After   []string // the add-ons that it depends on, directly or indirectly
 	Images  []string
 	Timeout time.Duration
+	Network bool // the add-on provides the pod network
 	// Once is true for install_once, and Removed for a `removed` block. In both cases, the add-on is
 	// handed over when this step has run.
 	Once, Removed bool
@@ -36,7 +37,7 @@ func (a Addon) Queries() []fact.Query { return nil }
 // Diff returns only the record. plan.Diff decides whether a handover is a change, because that
 // depends on the add-on's other steps.
 func (a Addon) Diff(fact.Set) (Change, error) {
-	record := fact.Record{Digest: addonRecord, Addon: a.Name, After: a.After, Images: a.Images, Timeout: a.Timeout}
+	record := fact.Record{Digest: addonRecord, Addon: a.Name, After: a.After, Images: a.Images, Timeout: a.Timeout, Network: a.Network}
 	if a.Once || a.Removed {
 		record.Content = HandedOver
 	}

@@ -50,7 +50,7 @@ const (
 	// packets as large as the pods' MTU.
 	CheckStillReachable CheckKind = "still-reachable"
 	// CheckUsable passes if pods start on every node and reach the API, each other and the cluster
-	// DNS, and no node is short of resources.
+	// DNS, and no node is short of resources. It first waits until the nodes in Gate.Asks are Ready.
 	CheckUsable CheckKind = "usable"
 	// CheckNewPod is like CheckUsable, for a new pod on the node Host. Gate.Asks has the query for
 	// the node whose pod it must reach.

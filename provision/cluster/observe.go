@@ -76,6 +76,16 @@ func (c *Client) Observe(ctx context.Context, queries []fact.Query) (fact.Set, e
 				return fact.Set{}, fmt.Errorf("observe Service %s: %w", dnsServiceName, err)
 			}
 			set.Put(q.Key(), found)
+		case fact.KindDaemonSets:
+			list, err := c.metadata.Resource(appsv1.SchemeGroupVersion.WithResource("daemonsets")).List(ctx, metav1.ListOptions{})
+			if err != nil {
+				return fact.Set{}, fmt.Errorf("observe DaemonSets: %w", err)
+			}
+			var names []string
+			for i := range list.Items {
+				names = append(names, list.Items[i].Name)
+			}
+			set.Put(q.Key(), names)
 		case fact.KindNetworkPolicies:
 			found, err := c.networkPolicies(ctx)
 			if err != nil {

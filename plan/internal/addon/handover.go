@@ -28,7 +28,7 @@ func (j *Judge) addRecords() {
 	}
 	inv := j.Plan.Inventory
 	for _, a := range inv.Addons {
-		record := resource.Addon{Name: a.Name, After: component.AddonsBefore(inv, a.Name), Images: a.Images, Timeout: a.Timeout, Once: a.InstallOnce}
+		record := resource.Addon{Name: a.Name, After: component.AddonsBefore(inv, a.Name), Images: a.Images, Timeout: a.Timeout, Network: a.Name == inv.Network.Addon, Once: a.InstallOnce}
 		switch gate := component.AddonGate(a.Name, nil).ID(); {
 		case !j.Plan.Has(model.Cluster, gate): // -limit may exclude the add-ons
 		case a.InstallOnce:

@@ -11,6 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/keys"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/podnetwork"
 	"github.com/kinstall/kinstall/plan/internal/upgrade"
 	"github.com/kinstall/kinstall/plan/internal/workload"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -30,6 +31,7 @@ func (d *Delta) Losses() []model.DestructiveChange {
 		addons.Deleted(),
 		addons.DeletedByKubernetes(),
 		addons.Reverted(),
+		podnetwork.Removed(d.View, d.Items),
 		d.EvictedEmptyDirs(),
 		d.shortenedRetention(),
 		upgrade.DroppedFields(d.Plan, d.Observed),

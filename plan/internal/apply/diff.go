@@ -15,6 +15,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/order"
+	"github.com/kinstall/kinstall/plan/internal/podnetwork"
 	"github.com/kinstall/kinstall/plan/internal/rolling"
 	"github.com/kinstall/kinstall/plan/internal/settings"
 	"github.com/kinstall/kinstall/plan/internal/upgrade"
@@ -97,6 +98,7 @@ func (o Ordinary) Diff(v model.View) *Delta {
 	// Expand: one item for each object of a chart. Every upgrade checks etcd first.
 	addons := addon.Compare(v, items, d.Upgrade != nil)
 	ActivateGates(addons.Items, func(gate resource.ID) bool { return d.Upgrade != nil && gate == layout.EtcdGateID })
+	d.Risks = append(d.Risks, podnetwork.Check(v, addons.Items)...)
 
 	// Prune and order: the deletions, and the dependencies that the observed state requires.
 	d.Scheme = o.Scheme

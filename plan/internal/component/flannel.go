@@ -215,13 +215,10 @@ func (c *Compiler) onHosts(o object, image string) {
 	inv := c.Inventory
 	container := []any{"spec", "template", "spec", "containers", 0}
 	env, _ := o.at(append(container, "env")...).([]any)
-	host, port := inv.Cluster.Endpoint.Host, inv.Cluster.Endpoint.Port
-	if inv.BalancesLocally() {
-		host, port = inventory.LocalAddress, inv.LoadBalancer.Port
-	}
+	api := inv.NodeEndpoint()
 	o.set(append(env,
-		map[string]any{"name": "KUBERNETES_SERVICE_HOST", "value": host},
-		map[string]any{"name": "KUBERNETES_SERVICE_PORT", "value": strconv.Itoa(port)},
+		map[string]any{"name": "KUBERNETES_SERVICE_HOST", "value": api.Host},
+		map[string]any{"name": "KUBERNETES_SERVICE_PORT", "value": strconv.Itoa(api.Port)},
 	), append(container, "env")...)
 	o.set(c.reference(image), append(container, "image")...)
 }

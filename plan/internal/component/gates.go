@@ -185,5 +185,8 @@ func UsableQueries(inv *inventory.Inventory) []fact.Query {
 	if inv.DNS.Kind == DNSCoreDNS {
 		queries = append(queries, fact.Query{Kind: fact.KindPods, Name: DNSPods})
 	}
+	if !inv.Network.Bridged() {
+		queries = append(queries, fact.Query{Kind: fact.KindDaemonSets})
+	}
 	return queries
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/podnetwork"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -72,9 +73,9 @@ func (u Unusable) String() string {
 // first, in inventory order, followed by a failure of cluster DNS. Hosts that were not queried are
 // skipped.
 //
-// If the user provides the pod network, nodes and cluster DNS may still be waiting for that
-// network. This is not a failure. Without kube-proxy, the user's replacement may not be installed
-// yet, so Service addresses are checked only if they work on at least one node.
+// If kinstall does not know what provides the pod network, nodes and cluster DNS may still be
+// waiting for it. This is not a failure. Without kube-proxy, its replacement may then be missing
+// too, so Service addresses are checked only if they work on at least one node.
 func Failures(p *model.Index, o model.Observed) []Unusable {
 	inv := p.Inventory
 	pods, err := o.Cluster.Pods(component.CheckPods)
@@ -89,7 +90,9 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 		nodeOf[pod.Address] = pod.Node
 	}
 	var all []Unusable
-	served, complete := inv.KubeProxy.Mode != component.ProxyNone, true
+	provided := podnetwork.Provided(inv, o.Cluster)
+	networked := provided || inv.Network.Bridged()
+	served, complete := provided || inv.KubeProxy.Mode != component.ProxyNone, true
 	views := map[string]fact.PodView{}
 	for host, observation := range o.Hosts {
 		if view, err := observation.Facts.PodView(component.CheckPods); observation.Err == nil && err == nil {
@@ -109,7 +112,7 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 			continue
 		}
 		found, err := o.Cluster.Node(h.Name)
-		if err != nil || !found.Exists || !found.Ready && !inv.Network.Bridged() {
+		if err != nil || !found.Exists || !found.Ready && !networked {
 			complete = false
 			continue
 		}
@@ -135,18 +138,18 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 		case pod.Address == "":
 			say("pods-dont-start", fact.Hint(pod.Trouble), "pods don't start there: %s", pod.Trouble)
 		case len(unreached) > 0:
-			say("pods-cant-reach-pods", droppedHint(inv), "pods there can't reach pods on %s", strings.Join(unreached, ", "))
+			say("pods-cant-reach-pods", droppedHint(inv, o.Cluster), "pods there can't reach pods on %s", strings.Join(unreached, ", "))
 		case served && view.API == fact.Silent:
-			say("pods-cant-reach-api", droppedHint(inv), "pods there can't reach the API at its service address")
+			say("pods-cant-reach-api", droppedHint(inv, o.Cluster), "pods there can't reach the API at its service address")
 		case served && available && !service.Wrong && view.DNS == fact.Silent:
-			say("pods-cant-reach-dns", droppedHint(inv), "pods there get no answer from cluster DNS")
+			say("pods-cant-reach-dns", droppedHint(inv, o.Cluster), "pods there get no answer from cluster DNS")
 		case served && view.API == fact.Answers && view.Host == fact.Silent:
 			say("host-cant-reach-services", fmt.Sprintf("a host without a default route needs a route to the service network: run `ip route add %s dev %s`, and add the route to the host's network configuration",
 				inv.Cluster.ServiceCIDR, cmp.Or(o.Hosts[h.Name].Facts.Host.Interface, "INTERFACE")),
 				"processes on the host can't reach the API at its service address, although its pods can")
 		}
 	}
-	if dnsKnown == nil && !available && served && (complete || inv.Network.Bridged()) {
+	if dnsKnown == nil && !available && served && (complete || networked) {
 		text, hint := "none of its pods is ready", ""
 		for _, pod := range dns {
 			if pod.Trouble != "" {
@@ -175,12 +178,12 @@ func stuckRollout(pods []fact.ClusterPod) (fact.ClusterPod, bool) {
 }
 
 // droppedHint lists likely causes when hosts reach each other but pods don't.
-func droppedHint(inv *inventory.Inventory) string {
+func droppedHint(inv *inventory.Inventory, cluster fact.Set) string {
 	const firewall = "if the hosts reach each other but pods don't, the pods' packets are dropped by a firewall "
-	if inv.Overhead() == 0 {
-		return firewall + "or by a cloud network that does not know the pods' addresses (source/destination check, allowed address pairs): docs/guides/networks.md explains how to allow them"
+	if tunnel := podnetwork.Tunnel(inv, cluster); tunnel != "" {
+		return firewall + "on a host or between hosts: allow the network's tunnel, " + tunnel + " (docs/guides/networks.md)"
 	}
-	return firewall + "that blocks the network's tunnels, on a host or between hosts (docs/guides/networks.md)"
+	return firewall + "or by a cloud network that does not know the pods' addresses (source/destination check, allowed address pairs): docs/guides/networks.md explains how to allow them"
 }
 
 // verifyUnusable adds a health check for each node on which pods don't work, and for cluster DNS if

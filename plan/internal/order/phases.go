@@ -2,6 +2,7 @@ package order
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/layout"
@@ -206,6 +207,12 @@ func (g *Graph) PhaseOf(s *model.Step) *Phase {
 		// In a CA rotation, a requested certificate needs the updated control plane.
 		if r.Join != nil || g.waitsForSigners(s) {
 			return PhaseWorkers
+		}
+	case resource.Gate:
+		if r.Kind == resource.CheckUsable && slices.ContainsFunc(s.After, func(id model.StepID) bool {
+			return strings.HasPrefix(string(id), string(model.NewStepID(model.Cluster, component.AddonGate("", nil).ID())))
+		}) {
+			return PhaseAddons // an add-on provides the pod network
 		}
 	case resource.Object:
 		if r.Addon {

@@ -86,6 +86,13 @@ func (e Cluster) waitUsable(ctx context.Context, g resource.Gate, report func(st
 	if e.OldEndpoints {
 		e.awaitAPIEndpoints(ctx, report)
 	}
+	// An external network may need minutes to pull its images on a new node, so this wait never ends early.
+	nodes := slices.DeleteFunc(slices.Clone(g.Asks), func(q fact.Query) bool { return q.Kind != fact.KindNode })
+	if g.Host == "" && len(nodes) > 0 {
+		if err := e.until(ctx, report, func(ctx context.Context) error { return e.tryOtherNodes(ctx, resource.Gate{Asks: nodes}) }); err != nil {
+			return err
+		}
+	}
 	// This map keeps the probe results of the hosts that have passed the pod connectivity check, so
 	// that these hosts are not probed again.
 	views := map[string]plan.Observation{}

@@ -14,6 +14,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode"
 
@@ -78,7 +79,7 @@ func Load(a *inventory.Addon, path, kubernetes string) (*Chart, error) {
 		return nil, &InputError{err, "Give the add-on a shorter name."}
 	}
 	c := &Chart{Name: a.Name, Namespace: cmp.Or(a.Namespace, "default"), Title: title(loaded), version: loaded.Metadata.Version, kubernetes: kubernetes, ignored: a.IgnoredFields}
-	if c.values, err = valuesOf(a); err != nil {
+	if c.values, err = valuesOf(a, loaded.Name()); err != nil {
 		return nil, &InputError{err, valuesRemedy}
 	}
 	digests := make([]string, len(loaded.Raw))
@@ -127,7 +128,7 @@ func digest(parts ...[]byte) string {
 
 // valuesOf merges an add-on's values as `helm install -f` does. Values in the inventory override
 // the values files.
-func valuesOf(a *inventory.Addon) ([]byte, error) {
+func valuesOf(a *inventory.Addon, chartName string) ([]byte, error) {
 	own, err := yaml.Marshal(a.Values)
 	if err != nil {
 		return nil, err
@@ -150,7 +151,22 @@ func valuesOf(a *inventory.Addon) ([]byte, error) {
 	if err := add(own); err != nil {
 		return nil, err
 	}
+	if a.API.Host != "" {
+		values = loader.MergeMaps(apiValues(chartName, a.API, values), values)
+	}
 	return json.Marshal(values)
+}
+
+// apiValues returns the values that tell a network's chart the address of the API, unless the
+// user's values do that.
+func apiValues(chartName string, api inventory.Endpoint, own map[string]any) map[string]any {
+	switch {
+	case chartName == "cilium" && own["k8sServiceHost"] == nil && own["k8sServiceHostRef"] == nil:
+		return map[string]any{"k8sServiceHost": api.Host, "k8sServicePort": api.Port}
+	case chartName == "tigera-operator" && own["kubernetesServiceEndpoint"] == nil:
+		return map[string]any{"kubernetesServiceEndpoint": map[string]any{"host": api.Host, "port": strconv.Itoa(api.Port)}}
+	}
+	return nil
 }
 
 // newValues returns a new copy of the add-on's values. Each Helm call needs its own copy, because

@@ -18,7 +18,7 @@ var otherValues = []struct{ words, means, say string }{
 	{"controller+worker single", "control-plane", `Write "control-plane", and set taints = [] so that pods also run on the host.`},
 	{"node kube-node agent compute", "worker", `Write "worker".`},
 	{"calico cilium canal weave antrea kube-router kube-ovn", "external",
-		`Write network "external" {}, and apply that network's manifests once the API server runs. docs/guides/networks.md has an example.`},
+		`Write network "external" { addon = "NAME" }, and an addon block that installs that network. docs/guides/networks.md has an example.`},
 	{"crio cri-o podman", "containerd", `Remove the block to use containerd, which runs the same images.`},
 	{"kube-vip keepalived metallb", "haproxy", `Write load_balancer "haproxy" with hosts and a vip. keepalived moves the virtual IP between those hosts.`},
 }
