@@ -1,12 +1,15 @@
 package plan
 
 import (
+	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -132,5 +135,24 @@ func TestFailuresOfAKnownNetwork(t *testing.T) {
 		if got := p.Unusable(o); len(got) != 1 || !strings.Contains(got[0].String()+got[0].Hint, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+func TestResetNamesTheLeftoversOfANetwork(t *testing.T) {
+	w, p := newWorld(t, modelCA()), settingsPlan(t, unnamedNetwork)
+	w.install(p)
+	p = Dismantle(p.Inventory, resource.Reset{})
+	observed, query := w.observe(p), preflight.NetworkLeftoversQuery()
+	if !slices.ContainsFunc(p.Queries("node"), func(q fact.Query) bool { return q.Key() == query.Key() }) {
+		t.Fatal("the reset does not query the interfaces")
+	}
+	own, err := exec.Command("sh", "-c", query.Script).Output()
+	if runtime.GOOS == "linux" && (err != nil || !slices.Contains(strings.Fields(string(own)), "lo")) {
+		t.Fatalf("the script printed %q: %v", own, err)
+	}
+	observed.Hosts["cp"].Facts.Put(query.Key(), []string{"lo", "eth0"})
+	observed.Hosts["node"].Facts.Put(query.Key(), []string{"lo", "eth0", "vxlan.calico"})
+	if risks := p.Diff(observed).Risks; len(risks) != 1 || risks[0].Host != "node" || risks[0].Code != "calico-leftovers" || !strings.HasSuffix(risks[0].Hint, "; reboot") {
+		t.Errorf("risks: %q", risks)
 	}
 }

@@ -65,6 +65,9 @@ func TestConditionsOfHosts(t *testing.T) {
 		{condition: "policies", lines: []string{`/var/lib/kubelet/cpu_manager_state:"policyName":"static"`}, edit: func(_ *inventory.Inventory, h *inventory.Host) {
 			h.Kubelet.Args = map[string]string{"cpu-manager-policy": "static"}
 		}},
+		{condition: "networks", lines: []string{"cilium_net", "cilium_host", "local0"}, want: []string{
+			"Cilium's files, interfaces, firewall rules, mounts and eBPF programs are still on the host, and would handle the traffic of pods: first check that no cluster still uses this host, because its pods would lose their network. Then run:\n" +
+				"rm -rf /etc/cni/net.d/*cilium* /etc/sysctl.d/99-zzz-override_cilium.conf /opt/cni/bin/cilium-cni; reboot"}},
 		{condition: "docker", lines: []string{"2"}, want: []string{"Docker runs 2 containers here: containers keep running, and Docker will use the containerd that kinstall installs: "}},
 		{condition: "drop-ins", lines: []string{
 			"/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf", "/etc/systemd/system/kubelet.service.d/20-limits.conf",

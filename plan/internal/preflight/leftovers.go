@@ -118,17 +118,7 @@ for f in *; do [ -f "$f" ] && ! grep -q -E ` + controlPlanePod + ` "./$f" && pri
 			Script:   beforeInstall + `grep -s -o -H '"policyName":"[^"]*"' /var/lib/kubelet/cpu_manager_state /var/lib/kubelet/memory_manager_state`,
 			evaluate: judgePolicies,
 		},
-		{
-			Name:   "cilium",
-			State:  "Cilium's eBPF programs are still loaded, and would handle Service traffic instead of kube-proxy",
-			Remedy: "check that no cluster uses them, then remove them and reboot; pods that still use Cilium lose their network",
-			on:     component.OnBridged,
-			Script: beforeInstall + existing,
-			args:   func(*model.Index, inventory.Host) []string { return []string{"/sys/class/net/cilium_host"} },
-			evaluate: func(_ *model.Index, host inventory.Host, _ []string, _ fact.Host) []model.Problem {
-				return []model.Problem{{Code: "cilium-leftovers", Host: host.Name, Summary: "Cilium's eBPF programs are still loaded, and would handle Service traffic", Hint: "first check that no cluster still uses this host. These commands reboot it, and pods that use Cilium lose their network:\nrm -rf /sys/fs/bpf/cilium /sys/fs/bpf/tc/globals/cilium_*; ip link delete cilium_host; reboot"}}
-			},
-		},
+		networkLeftovers(),
 		{
 			Name:   "docker",
 			State:  "Docker runs its own containers on the host, and will share containerd with the cluster",

@@ -20,12 +20,12 @@ type Cluster struct {
 	How resource.Reset
 }
 
-// Queries returns only the query for a host's original state.
+// Queries returns only the queries for a host's original state and its pod network.
 func (r Cluster) Queries(p *model.Index, host string) []fact.Query {
 	if !p.Covers(host) {
 		return nil
 	}
-	return r.How.Queries()
+	return append(r.How.Queries(), preflight.NetworkLeftoversQuery())
 }
 
 // Departures returns no hosts, because no cluster remains that they could leave.
@@ -45,6 +45,7 @@ func (r Cluster) Diff(v model.View) *apply.Delta {
 		}
 		if d.Problems = append(d.Problems, problems...); len(problems) == 0 {
 			d.Reorder(func(g *order.Graph) { g.Uninstall(name) })
+			d.Risks = append(d.Risks, preflight.NetworkLeftovers(name, v.Observed.Facts(name))...)
 		}
 	}
 	for id := range v.Plan.ClusterState(v.Observed).Resources {
@@ -54,7 +55,7 @@ func (r Cluster) Diff(v model.View) *apply.Delta {
 			}
 		}
 	}
-	slices.SortFunc(d.Risks, func(a, b model.Problem) int { return strings.Compare(a.Host, b.Host) })
+	slices.SortStableFunc(d.Risks, func(a, b model.Problem) int { return strings.Compare(a.Host, b.Host) })
 	return d
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/order"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -29,9 +30,9 @@ func NewHosts(named []inventory.Host, how resource.Reset) Hosts {
 	return Hosts{apply.Ordinary{Scheme: order.Scheme{Removal: removal(how)}}, how, named}
 }
 
-// ElsewhereQueries adds the query for the original state of a host that is being removed.
+// ElsewhereQueries adds the queries for the original state and the pod network of a host that is being removed.
 func (r Hosts) ElsewhereQueries(p *model.Index, h inventory.Host) []fact.Query {
-	return fact.Merge(r.Ordinary.ElsewhereQueries(p, h), r.how.Queries())
+	return fact.Merge(r.Ordinary.ElsewhereQueries(p, h), r.how.Queries(), []fact.Query{preflight.NetworkLeftoversQuery()})
 }
 
 // Departures adds the named hosts. Each gets its host block, which has the SSH settings.
@@ -55,11 +56,12 @@ func (r Hosts) Departures(p *model.Index, observed model.Observed) []model.Depar
 	return leaving
 }
 
-// Diff also refuses to reset imported hosts.
+// Diff also refuses to reset imported hosts, and names the networks that stay on the hosts.
 func (r Hosts) Diff(v model.View) *apply.Delta {
 	d := r.Ordinary.Diff(v)
 	for _, l := range v.Leaving {
 		d.Problems = append(d.Problems, checkImported(v, l.Name)...)
+		d.Risks = append(d.Risks, preflight.NetworkLeftovers(l.Name, v.Observed.Facts(l.Name))...)
 	}
 	return d
 }
