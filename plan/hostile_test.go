@@ -112,6 +112,7 @@ func needed() map[string][]string {
 		"signer.profile":                 {`url = "https://ca.example.com"`, `auth_key_file = "key"`},
 		"signer.auth_key_file":           {`url = "https://ca.example.com"`},
 		"signer.ca_file":                 {`url = "https://ca.example.com"`, `auth_key_file = "key"`},
+		"check.":                         {`run = "true"`},
 		"file.":                          {`source = "file"`},
 		"dns.stub":                       {`servers = ["10.0.0.53"]`},
 		"registry.username":              {`password_file = "password"`},
@@ -134,7 +135,7 @@ func needed() map[string][]string {
 
 // The function `labels` returns the default label of each block that needs one.
 func labels() map[string]string {
-	return map[string]string{"file": "/srv/file", "mount": "/srv/mount", "cluster": "c", "host": "b", "pool": "p", "network": "routes", "runtime": "containerd", "load_balancer": "nginx", "registry": "registry.example.com", "signer": "cfssl", "oidc": "corp", "webhook": "policy", "stub": "corp.example"}
+	return map[string]string{"file": "/srv/file", "mount": "/srv/mount", "cluster": "c", "host": "b", "pool": "p", "network": "routes", "runtime": "containerd", "load_balancer": "nginx", "registry": "registry.example.com", "signer": "cfssl", "oidc": "corp", "webhook": "policy", "stub": "corp.example", "check": "c"}
 }
 
 // settingOf returns a settings object that contains the value.
@@ -154,7 +155,7 @@ func settingOf(a textAttribute, value string) string {
 
 // keyOf returns a key that the map attribute accepts.
 func keyOf(a textAttribute) string {
-	for name, key := range map[string]string{"args": "v", "sysctls": "kernel.domainname", "labels": "zone", "sha256": "kubelet", "images": "registry.example.com/app:1"} {
+	for name, key := range map[string]string{"args": "v", "sysctls": "kernel.domainname", "labels": "zone", "sha256": "kubelet", "requests": "cpu", "images": "registry.example.com/app:1"} {
 		if a.Name == name {
 			return key
 		}
@@ -383,7 +384,7 @@ func TestHostileValues(t *testing.T) {
 	}
 	// If nearly all values were rejected, the test would not check any escaping. Require a minimum
 	// of accepted values.
-	for _, must := range []string{"api_server.args  map", "etcd.args  map", "kubelet.args  map", "kube_proxy.settings  settings", "runtime.settings  settings", "preparation.sysctls  map",
+	for _, must := range []string{"api_server.args  map", "api_server.env  map", "etcd.args  map", "etcd.env  map", "rollout.check.run  text", "kubelet.args  map", "kube_proxy.settings  settings", "runtime.settings  settings", "preparation.sysctls  map",
 		"pool.kubelet.args  map", "pool.kubelet.settings  settings", "pool.runtime.settings  settings"} {
 		if accepted[must] < 5 {
 			t.Errorf("%s took only %d hostile values", must, accepted[must])

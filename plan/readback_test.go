@@ -72,7 +72,7 @@ func (p *Plan) ReadBack() (map[string]string, error) {
 			values := map[string]string{}
 			err = valuesInto(values, at, r.Path, []byte(r.Manifest))
 			for place, value := range values {
-				if strings.Contains(place, ` "command" `) {
+				if strings.Contains(place, ` "command" `) || strings.Contains(place, ` "env" `) {
 					value = undoubled(value, '$', "(")
 				}
 				all[place] = value
@@ -325,7 +325,7 @@ func parse(path string, content []byte) error {
 	case strings.HasPrefix(path, "/etc/sysctl.d/"):
 		return lines(content, `^[a-z0-9_./-]+ = .+$`)
 	case strings.HasSuffix(path, ".env"):
-		return lines(content, `^ETCD_[A-Z0-9_]+="([^"\\]|\\.)*"$`)
+		return lines(content, `^[A-Za-z_]\w*="([^"\\]|\\.)*"$`)
 	case strings.HasSuffix(path, "kinstall-proxy.conf"), strings.HasSuffix(path, "/"+DirectDropIn):
 		return lines(content, `^(\[Service\]|Environment="[A-Z_]+=[^"\\%]+"|UnsetEnvironment=[A-Za-z_ ]+)$`)
 	case strings.HasSuffix(path, "/"+OOMDropIn):

@@ -17,6 +17,7 @@ type Etcd struct {
 	// The default is roles if the pod network stores its data in etcd.
 	Access string
 	Args   map[string]string
+	Env    map[string]string
 }
 
 // The access control modes of etcd.
@@ -60,8 +61,16 @@ func etcdBlock() *schema.Block {
 			{Name: "args", Kind: upstream.Args(upstream.OwnedEtcdArgs),
 				Doc:     "Additional flags by name, without leading dashes.",
 				Example: `{ "quota-backend-bytes" = 4294967296 }`},
+			envAttribute(etcdVariable),
 		},
 	}
+}
+
+func etcdVariable(name string) *problem.Problem {
+	if strings.HasPrefix(name, "ETCD_") {
+		return problem.InvalidText.New("%s sets a flag of etcd.", problem.Quote(name)).Advise("Set the flag in args.")
+	}
+	return variableName(name)
 }
 
 func (d *decoder) completeEtcd(inv *Inventory, hosts []*hostDecl) {

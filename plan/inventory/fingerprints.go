@@ -143,7 +143,7 @@ func (f fingerprinter) body(path string, b *schema.Block, target any) {
 			f.all[name] = f.secret([]byte(jsonText(v)))
 		case slices.Contains(localPathKinds, a.Kind.Name):
 			flatten(name, v, f.localFile)
-		case a.Name == "args" || a.Name == "settings":
+		case a.Name == "args" || a.Name == "settings" || a.Name == "env":
 			flatten(name, v, f.freeForm)
 		default:
 			flatten(name, v, f.value)

@@ -54,6 +54,7 @@ func (c *Compiler) controlPlane(h inventory.Host) {
 		name:    layout.APIServerPod,
 		release: layout.ReleaseAPIServer,
 		block:   &inv.APIServer,
+		cpu:     "250m",
 		args:    withNodeRestriction(settings(c.apiServerArgs(h), c.hardeningFlags(hardening.APIServer), policies.flags, inv.APIServer.Args, c.featureGates(inv.APIServerGates(), inv.APIServer.Args))),
 		files:   append(c.credentials(h, append(c.apiAuthorityFiles(), layout.FrontProxyCAFile, layout.SaKeyFile, layout.SaPublicFile, layout.EtcdCAFile)...), policies.files...),
 		alone:   policies.files,
@@ -71,6 +72,7 @@ func (c *Compiler) controlPlane(h inventory.Host) {
 		name:    layout.ControllerPod,
 		release: layout.ReleaseControllerManager,
 		block:   &inv.ControllerManager,
+		cpu:     "200m",
 		args:    settings(c.controllerManagerArgs(h), c.hardeningFlags(hardening.ControllerManager), inv.ControllerManager.Args, c.featureGates(nil, inv.ControllerManager.Args)),
 		files: append(c.credentials(h, append(signing, layout.FrontProxyCAFile, layout.SaKeyFile, layout.ControllerCert)...),
 			c.kubeconfig(h, layout.ControllerConfig, own, userController, layout.ControllerCert)),
@@ -85,6 +87,7 @@ func (c *Compiler) controlPlane(h inventory.Host) {
 		name:    layout.SchedulerPod,
 		release: layout.ReleaseScheduler,
 		block:   &inv.Scheduler,
+		cpu:     "100m",
 		args:    settings(c.schedulerArgs(h), c.hardeningFlags(hardening.Scheduler), inv.Scheduler.Args, c.featureGates(nil, inv.Scheduler.Args)),
 		files: append(c.credentials(h, layout.CAFile, layout.SchedulerCert),
 			c.kubeconfig(h, layout.SchedulerConfig, own, userScheduler, layout.SchedulerCert)),
@@ -102,6 +105,7 @@ type staticPod struct {
 	name      string
 	release   string
 	block     *inventory.Component
+	cpu       string // the default request
 	args      []setting
 	files     []resource.Input // files that the pod reads at startup
 	reread    []resource.Input // files that the pod reloads when they change
@@ -135,6 +139,8 @@ func (c *Compiler) staticPod(h inventory.Host, p staticPod) {
 			"Address":   p.address,
 			"Anonymous": p.anonymous,
 			"Args":      p.args,
+			"Env":       settings(p.block.Env),
+			"Requests":  settings(map[string]string{"cpu": p.cpu}, p.block.Requests),
 			"Image":     image.Reference,
 			"Inputs":    resource.Placeholder,
 			"Mounts":    slices.Concat(p.mounts(), trustStore, userMounts),

@@ -45,7 +45,7 @@ func (c *Compiler) etcd(h inventory.Host) {
 	first := c.file(h.Name, layout.BootstrapFile, BootstrapFlags(inv, c.etcdCluster(), "new"))
 	inputs := append([]resource.Input{
 		c.artifact(h, layout.ReleaseEtcd),
-		c.file(h.Name, layout.EtcdConfig, map[string]any{"Flags": settings(own, etcdVersionFlags(inv.Etcd.Version), inv.Etcd.Args)}),
+		c.file(h.Name, layout.EtcdConfig, map[string]any{"Flags": settings(own, etcdVersionFlags(inv.Etcd.Version), inv.Etcd.Args), "Env": settings(inv.Etcd.Env)}),
 		c.unitFile(h.Name, layout.EtcdService, map[string]any{
 			"DataDir": inv.Etcd.DataDir, "User": hardening.EtcdUser,
 			"Credentials": []string{layout.EtcdServerCert, layout.KeyFile(layout.EtcdServerCert), layout.EtcdPeerCert, layout.KeyFile(layout.EtcdPeerCert)},

@@ -29,9 +29,18 @@ spec:
       containerPort: 6443
       hostPort: 6443
       protocol: TCP
+{{- if .Env}}
+    env:
+{{- range .Env}}
+    - name: {{quote .Name}}
+      value: {{pod .Value}}
+{{- end}}
+{{- end}}
     resources:
       requests:
-        cpu: 250m
+{{- range .Requests}}
+        {{word .Name}}: {{word .Value}}
+{{- end}}
     startupProbe:
       {{- template "probe" dict "Path" "/livez" "Port" 6443 "Host" .Address "Anonymous" .Anonymous}}
       periodSeconds: 2

@@ -24,9 +24,18 @@ spec:
 {{- range .Args}}
     - {{pod (print "--" .Name "=" .Value)}}
 {{- end}}
+{{- if .Env}}
+    env:
+{{- range .Env}}
+    - name: {{quote .Name}}
+      value: {{pod .Value}}
+{{- end}}
+{{- end}}
     resources:
       requests:
-        cpu: 200m
+{{- range .Requests}}
+        {{word .Name}}: {{word .Value}}
+{{- end}}
     startupProbe:
       {{- template "probe" dict "Path" "/healthz" "Port" 10257 "Host" .Address "Anonymous" true}}
       periodSeconds: 2
