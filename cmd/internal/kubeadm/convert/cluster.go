@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"encoding/json"
 	"path"
 	"slices"
 	"strings"
@@ -13,12 +14,15 @@ import (
 type Cluster struct {
 	Nodes []corev1.Node
 	Hosts map[string]*Host // by node name
+	// KubeletConfigs has the answer of each node's kubelet to /configz, or nil, in the order of Nodes.
+	KubeletConfigs []json.RawMessage
 
 	// These objects are in kube-system. An object that does not exist is empty.
 	KubeadmConfig, ProxyConfig, DNSConfig corev1.ConfigMap
 	Proxy                                 appsv1.DaemonSet
 	DNS                                   appsv1.Deployment
 	DNSService                            corev1.Service
+	Services                              corev1.ServiceList
 }
 
 // Host is the state of one machine.
@@ -42,6 +46,7 @@ const (
 	Addresses          = "addresses"
 	EndpointAddresses  = "endpoint-addresses"
 	ContainerdDefaults = "containerd-defaults"
+	ContainerdDump     = "containerd-dump"
 	ContainerdLimit    = "containerd-limit"
 	RuncVersion        = "runc-version"
 	CNIVersion         = "cni-version"

@@ -2,8 +2,10 @@ package convert
 
 import (
 	"cmp"
+	_ "embed"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -24,17 +26,42 @@ func parseTOML(content []byte) (leaves, bool) {
 	return flatten(document), err == nil
 }
 
-// containerd converts the settings that differ from the defaults of the running containerd. Many
-// hosts have the complete output of `containerd config default` in their file.
+// upstreamDefaults is the output of `containerd config default` for the official build. A
+// distribution's build, or an older version, has other defaults.
+//
+//go:embed containerd-defaults.toml
+var upstreamDefaults []byte
+
+const (
+	containerdConfig = "/etc/containerd/config.toml"
+	dropInPattern    = "/etc/containerd/conf.d/*.toml"
+)
+
+func parseVersion3(content []byte) leaves {
+	config, _ := parseTOML(content)
+	delete(config, "version")
+	delete(config, "imports")
+	return toVersion3(config)
+}
+
+// containerd converts the effective settings of the running containerd. It omits those that the new
+// containerd has by default, and those of the drop-ins that it keeps reading.
 func (c *converter) containerd(n *node, r *nodeRuntime) {
 	flags := c.serviceFlags(n, "containerd", "config", "c")
-	defaults, _ := parseTOML([]byte(n.Output[ContainerdDefaults]))
-	file := cmp.Or(flags["config"], flags["c"], "/etc/containerd/config.toml")
-	config := c.containerdFiles(n, file)
-	defaults = toVersion3(defaults)
+	files := c.containerdFiles(n, cmp.Or(flags["config"], flags["c"], containerdConfig))
+	defaults, upstream := parseVersion3([]byte(n.Output[ContainerdDefaults])), parseVersion3(upstreamDefaults)
+	delete(upstream, at("plugins", "io.containerd.runtime.v2.task", "platforms")) // depends on the host's architecture
+	dump := parseVersion3([]byte(n.Output[ContainerdDump]))
+	_, version := runtimeOf(n)
+	if len(dump) == 0 {
+		c.note("containerd did not print its effective configuration, so the import has derived it from the files.")
+	}
+	if len(dump) == 0 || inventory.MinorOf(version) == "2.0" { // 2.0 dumps a file of version 2 without its CRI settings
+		dump = merged(defaults, dump, files.settings)
+	}
+	config := maps.Clone(dump)
 
-	sandbox := at(imagesPlugin, "pinned_images", "sandbox")
-	r.sandbox = cmp.Or(config.take(sandbox), defaults.text(sandbox))
+	r.sandbox = config.take(at(imagesPlugin, "pinned_images", "sandbox"))
 	driver := "systemd"
 	if config.take(at(runtimePlugin, "containerd", "runtimes", "runc", "options", "SystemdCgroup")) != "true" {
 		driver = "cgroupfs"
@@ -42,43 +69,57 @@ func (c *converter) containerd(n *node, r *nodeRuntime) {
 	}
 	// The kubelet uses the driver of containerd 2, but can't ask containerd 1.7 for its driver.
 	own := cmp.Or(n.flags["cgroup-driver"], n.kubelet.text("cgroupDriver"), "cgroupfs")
-	if _, version := runtimeOf(n); strings.HasPrefix(version, "1.") && own != driver {
+	if strings.HasPrefix(version, "1.") && own != driver {
 		c.refuse(n, "Drain the node, and set the same cgroup driver in both.", "The kubelet uses the cgroup driver %s, but containerd uses %s.", own, driver)
 	}
-	delete(config, "version")
-	config = config.without(defaults, formerDefaults())
+	config = config.without(formerDefaults())
 	maps.DeleteFunc(config, func(key string, value any) bool {
-		// An empty value has no effect unless it replaces a default.
-		text := fmt.Sprint(value)
-		return text == "map[]" || len(defaults) > 0 && defaults[key] == nil && slices.Contains([]string{"", "0", "false", "[]"}, text)
+		later, known := upstream[key]
+		isDefault := reflect.DeepEqual(value, defaults[key]) || defaults[key] == nil && isEmpty(value)
+		return files.kept[key] != nil || fmt.Sprint(value) == "map[]" || isDefault && (!known || sameSetting(value, later))
 	})
-	if len(defaults) == 0 {
-		c.note("containerd did not print its default configuration, so runtime.settings may repeat defaults.")
-	}
 	c.registries(n, r.own, config, defaults)
-	r.settings = config
+	if r.settings = config; files.imports != nil {
+		config["imports"] = files.imports
+	}
 	for _, key := range sortedKeys(config) {
-		if strings.HasSuffix(key, "BinaryName") || strings.HasSuffix(key, "base_runtime_spec") || strings.HasSuffix(key, "ConfigPath") {
+		if slices.ContainsFunc([]string{"BinaryName", "base_runtime_spec", "ConfigPath", "bin_dir", "bin_dirs"}, func(name string) bool { return strings.HasSuffix(key, name) }) && !isEmpty(config[key]) {
 			c.note("containerd uses %s on the host. Provide it on each new node.", config.text(key))
 		}
 	}
+	delete(dump, at(runtimePlugin, "containerd", "runtimes", "runc", "options", "BinaryName")) // runc moves, as the guide says
+	delete(dump, at(runtimePlugin, "cni", "bin_dir"))                                          // kept, unless it equals the default of bin_dirs
+	c.running = append(c.running, runningConfig{n.Name, containerdConfig, "containerd", dump, func(content []byte) leaves {
+		return merged(upstream, parseVersion3(content), files.kept)
+	}})
 }
 
-// containerdFiles merges a configuration file and its imports, in the format of version 3.
-// containerd follows only the imports that a file lists, not those of its default configuration.
-func (c *converter) containerdFiles(n *node, main string) leaves {
+// containerdFiles holds the content of a configuration file and its imports, in the format of version 3.
+type containerdFiles struct {
+	settings leaves
+	imports  []any  // the patterns that the new configuration must import, or nil
+	kept     leaves // the settings in the files of these patterns
+}
+
+// containerdFiles reads a configuration file. containerd follows only the imports that a file lists,
+// not those of its default configuration.
+func (c *converter) containerdFiles(n *node, main string) containerdFiles {
 	_, version := runtimeOf(n)
-	merged := leaves{}
-	for files, i := []string{main}, 0; i < len(files); i++ {
+	all, dropIns, files, keeps := leaves{}, leaves{}, []string{main}, true
+	var patterns []any
+	for i := 0; i < len(files); i++ {
 		content, found := n.read(files[i])
 		config, ok := parseTOML(content)
 		if !ok || !found && n.exists(files[i]) {
 			c.refuse(n, "Repair the file.", "%s is not a valid TOML file.", files[i])
 		}
 		imports, _ := config["imports"].([]any)
-		delete(config, "imports")
 		for _, pattern := range imports {
-			for _, file := range n.glob(beside(files[i], fmt.Sprint(pattern))) {
+			absolute := beside(files[i], fmt.Sprint(pattern))
+			if i == 0 && absolute != main {
+				patterns = append(patterns, absolute)
+			}
+			for _, file := range n.glob(absolute) {
 				if !slices.Contains(files, file) {
 					files = append(files, file)
 				}
@@ -87,15 +128,36 @@ func (c *converter) containerdFiles(n *node, main string) leaves {
 		if inventory.CompareVersions(version, "2.0.0") < 0 { // an import replaces the whole section of a plugin
 			for key := range config {
 				if keys := strings.Split(key, separator); len(keys) > 1 && keys[0] == "plugins" {
-					merged.cut(at(keys[:2]...))
+					all.cut(at(keys[:2]...))
 				}
 			}
+			maps.Copy(all, config)
 		} else {
-			config = toVersion3(config)
+			maps.Copy(all, toVersion3(config))
 		}
-		maps.Copy(merged, config)
+		if format, _ := config["version"].(int64); i > 0 {
+			keeps = keeps && format <= 3 // containerd refuses a drop-in that is newer than kinstall's file
+			maps.Copy(dropIns, parseVersion3(content))
+		}
 	}
-	return toVersion3(merged)
+	delete(all, "version")
+	delete(all, "imports")
+	result := containerdFiles{settings: toVersion3(all)}
+	for _, file := range n.glob(dropInPattern) {
+		if !slices.Contains(files, file) {
+			c.note("containerd does not read %s, and the takeover does not change that.", file)
+		}
+	}
+	switch read := strings.Join(files[1:], ", "); {
+	case !keeps:
+		c.note("The settings of %s are now in runtime.settings. containerd no longer reads these files, because kinstall's config.toml has version 3 and they are newer.", read)
+	case read != "":
+		c.note("containerd keeps reading %s. These settings override the inventory. Provide them on each new node.", read)
+		fallthrough
+	case len(patterns) > 1 || len(patterns) == 1 && patterns[0] != dropInPattern:
+		result.imports, result.kept = patterns, dropIns
+	}
+	return result
 }
 
 // toVersion3 renames the settings of the configuration versions 1, 2 and 4. kinstall writes version 3.

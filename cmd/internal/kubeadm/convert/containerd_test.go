@@ -1,26 +1,31 @@
 package convert
 
-import "testing"
+import (
+	"bytes"
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
 
-// containerd 2.2 and later print an import of conf.d as a default, but read the drop-ins only if
-// config.toml has the import.
-func TestOnlyImportedDropInsAreConverted(t *testing.T) {
-	const imports = "version = 3\nimports = ['/etc/containerd/conf.d/*.toml']\n"
-	for config, want := range map[string]string{imports: "77", "version = 3\n": ""} {
-		n := &node{Host: &Host{
-			Services: map[string]Process{"containerd": {Args: []string{"containerd"}}},
-			Output:   map[string]string{ContainerdDefaults: imports},
-			Paths: map[string]Entry{
-				"/etc/containerd/config.toml":     {Kind: KindFile, Content: []byte(config)},
-				"/etc/containerd/conf.d":          {Kind: KindDirectory, Names: []string{"oom.toml"}},
-				"/etc/containerd/conf.d/oom.toml": {Kind: KindFile, Content: []byte("version = 3\noom_score = 77\n")},
-			},
-		}}
-		n.Status.NodeInfo.ContainerRuntimeVersion = "containerd://2.3.9"
-		r := nodeRuntime{own: &block{kind: "runtime"}}
-		(&converter{Result: &Result{}}).containerd(n, &r)
-		if got := r.settings.text("oom_score"); got != want {
-			t.Errorf("oom_score is %q, want %q, with config.toml:\n%s", got, want, config)
-		}
+	"github.com/kinstall/kinstall/e2e/components"
+)
+
+var update = flag.Bool("update", false, "rewrite containerd-defaults.toml")
+
+func TestUpstreamDefaultsAreCurrent(t *testing.T) {
+	cache, _ := components.DefaultCacheDir()
+	archives, _ := filepath.Glob(filepath.Join(cache, "mirror/github.com/containerd/containerd/releases/download/v"+components.Default().Containerd+"/*-amd64.tar.gz"))
+	if len(archives) == 0 || os.Getuid() != 0 { // the defaults include the user's ID
+		t.Skip("needs containerd in the lab's mirror")
+	}
+	defaults, err := exec.Command("sh", "-ec", `tar -C "$1" -xzf "$2" bin/containerd; "$1/bin/containerd" config default`, "sh", t.TempDir(), archives[0]).Output()
+	if err == nil && *update {
+		err = os.WriteFile("containerd-defaults.toml", defaults, 0o644)
+	} else if err == nil && !bytes.Equal(defaults, upstreamDefaults) {
+		t.Error("containerd's defaults have changed; run this test with -update")
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -91,6 +91,8 @@ func (k *component) convert(name string) {
 	} else {
 		k.controller(name)
 	}
+	k.root.child(k.prefix, "").set("env", k.env(k.node, name).nested())
+	k.root.child(k.prefix, "").set("requests", k.pod.requests(name).nested())
 	k.filesAndMounts(name)
 }
 

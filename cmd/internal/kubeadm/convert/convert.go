@@ -46,6 +46,7 @@ type Result struct {
 	tree     *block
 	settings *Settings
 	expected []expectation
+	running  []runningConfig
 }
 
 type converter struct {
@@ -58,6 +59,7 @@ type converter struct {
 	serviceCIDR    netip.Prefix
 	dualStack      bool
 	exposeMetrics  bool
+	registry       string // a registry whose images the official ones replace, or ""
 }
 
 type node struct {
@@ -84,10 +86,11 @@ func Convert(cluster *Cluster, settings *Settings) *Result {
 	if yaml.Unmarshal([]byte(cluster.KubeadmConfig.Data["ClusterConfiguration"]), &c.kubeadm) != nil {
 		c.refuse(nil, "Repair it with `kubectl -n kube-system edit configmap kubeadm-config`.", "The ConfigMap kubeadm-config has no valid ClusterConfiguration.")
 	}
-	for _, object := range cluster.Nodes {
+	for i, object := range cluster.Nodes {
 		n := &node{Host: cluster.Hosts[object.Name], Node: object, address: NodeAddress(object), block: &block{kind: "host", label: object.Name}}
 		c.readPods(n)
 		c.readKubelet(n)
+		c.readRunningKubelet(n, cluster.KubeletConfigs[i])
 		c.nodes = append(c.nodes, n)
 		if n.isMaster() {
 			c.masters = append(c.masters, n)
@@ -118,6 +121,7 @@ func Convert(cluster *Cluster, settings *Settings) *Result {
 	c.dns()
 	c.runtimes()
 	c.inotifyLimits()
+	c.metricsServices()
 	for _, n := range c.nodes {
 		c.host(n)
 	}
@@ -197,6 +201,7 @@ func (c *converter) agreed(nodes []*node, id, what string, of func(*node) string
 func (c *converter) checkRepository(image string) {
 	registry, _, _ := strings.Cut(image, "/")
 	if registry != "registry.k8s.io" && !c.settings.has("artifacts", "source") {
+		c.registry = registry
 		c.report(nil, "image-repository", "Set artifacts.source to your mirror in a -settings file, or accept the official images.",
 			"Components run images from %s. kinstall downloads their images on your workstation and uploads them.", registry)
 	}

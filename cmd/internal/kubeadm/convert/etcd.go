@@ -44,6 +44,16 @@ func (c *converter) etcd() {
 		all = append(all, c.etcdArgs(n, version))
 	}
 	b.set("args", c.agreedArgs(members, "etcd", all).nested())
+	env := c.env(members[0], etcd)
+	b.set("env", env.nested())
+	for _, n := range members {
+		if !maps.Equal(c.env(n, etcd), env) {
+			c.report(n, "etcd.env:differs", "Make the nodes agree. The inventory has one value for all members.", "etcd's environment variables differ from those on %s.", members[0].Name)
+		}
+		if len(n.pods[etcd].requests(etcd)) > 0 {
+			c.note("etcd's pod has its own resource requests, but kinstall runs etcd as a systemd unit. To reserve resources for it, set systemReserved in kubelet.settings.")
+		}
+	}
 	if c.exposeMetrics {
 		c.tree.child("metrics", "").set("expose", true)
 	}
@@ -82,6 +92,9 @@ func (c *converter) etcdArgs(n *node, version string) leaves {
 	if urls := flags["listen-metrics-urls"]; strings.Contains(urls, "http://0.0.0.0:2381") || strings.Contains(urls, "http://"+netip.AddrPortFrom(n.address, 2381).String()) {
 		delete(flags, "listen-metrics-urls")
 		c.exposeMetrics = true
+		if strings.Contains(urls, "0.0.0.0") {
+			c.note("etcd serves its metrics on the node's address and on loopback, and no longer on all addresses.")
+		}
 	}
 	return c.withoutSecrets(n, "etcd.args", flagLeaves(flags))
 }

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -186,10 +187,14 @@ func (c *converter) host(n *node) {
 		c.note("Nodes without a podCIDR get one from the lock file. A CNI with its own address pools ignores it.")
 	}
 
-	labels := map[string]any{}
-	for key, value := range n.Labels {
-		if !automaticLabel.MatchString(key) {
-			labels[key] = value
+	labels, controllers := map[string]any{}, labelControllers(n.ManagedFields)
+	for _, key := range sortedKeys(n.Labels) {
+		switch {
+		case automaticLabel.MatchString(key):
+		case controllers[key] != "" && key != controlPlaneLabel:
+			c.note("The node labels that %s maintains stay on the nodes, and are not in the inventory.", controllers[key])
+		default:
+			labels[key] = n.Labels[key]
 		}
 	}
 	taints, usual := []string{}, []string{}
@@ -210,4 +215,21 @@ func (c *converter) host(n *node) {
 	if !slices.Equal(taints, usual) {
 		b.set("taints", taints)
 	}
+}
+
+// labelControllers maps labels to their field manager, unless that is a tool with which an
+// administrator sets labels.
+func labelControllers(entries []metav1.ManagedFieldsEntry) map[string]string {
+	controllers := map[string]string{}
+	for _, entry := range entries {
+		if entry.FieldsV1 == nil || slices.Contains([]string{"kubectl", "kubeadm", "kubelet"}, strings.Split(entry.Manager, "-")[0]) {
+			continue
+		}
+		text, _ := entry.FieldsV1.MarshalJSON() // returns the bytes that were read
+		fields, _ := parseLeaves(text)
+		for key := range fields.cut(at("f:metadata", "f:labels")) {
+			controllers[strings.TrimPrefix(key, "f:")] = entry.Manager
+		}
+	}
+	return controllers
 }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/netip"
 	"path"
+	"slices"
 	"strings"
 
 	kubeletv1beta1 "k8s.io/kubelet/config/v1beta1"
@@ -38,6 +39,32 @@ func (c *converter) readKubelet(n *node) {
 	}
 }
 
+const kubeletConfig = "/var/lib/kubelet/config.yaml"
+
+// readRunningKubelet records the configuration that a kubelet has reported. It differs from the file
+// if that was edited after the kubelet's start.
+func (c *converter) readRunningKubelet(n *node, configz []byte) {
+	document, _ := parseLeaves(configz)
+	values := document.cut("kubeletconfig")
+	if len(values) == 0 {
+		c.note("The API server did not get the effective configuration of every kubelet, so the import has derived it from the files.")
+		return
+	}
+	// These settings move or have the same effect, and a flag overrides the file before and after.
+	ignored := strings.Fields("resolvconf tlscertfile tlsprivatekeyfile containerruntimeendpoint registerwithtaints")
+	for flag := range n.flags {
+		ignored = append(ignored, strings.ReplaceAll(flag, "-", ""))
+	}
+	maps.DeleteFunc(values, func(key string, _ any) bool {
+		name, _, _ := strings.Cut(key, separator)
+		return slices.Contains(ignored, strings.ToLower(name))
+	})
+	c.running = append(c.running, runningConfig{n.Name, kubeletConfig, "the kubelet", values, func(content []byte) leaves {
+		settings, _ := parseLeaves(content)
+		return settings
+	}})
+}
+
 // dnsAddress returns the tenth address of the service network.
 func (c *converter) dnsAddress() netip.Addr {
 	address := c.serviceCIDR.Masked().Addr()
@@ -60,7 +87,7 @@ func (c *converter) kubelets() {
 			c.refuse(n, "Install the same version of the kubelet package.", "The kubelet has version %s, but the inventory has one version for the cluster, %s.", version, c.version)
 		}
 		args, settings := c.kubelet(n)
-		c.expected = append(c.expected, expectation{host: n.Name, path: "/var/lib/kubelet/config.yaml", prefix: "kubelet.settings", values: maps.Clone(settings)})
+		c.expected = append(c.expected, expectation{host: n.Name, path: kubeletConfig, prefix: "kubelet.settings", values: maps.Clone(settings)})
 		allArgs, allSettings = append(allArgs, args), append(allSettings, settings)
 	}
 	b.set("args", hoist(allArgs).nested())

@@ -129,8 +129,8 @@ func (c *converter) readPods(n *node) {
 	}
 }
 
-// checkPod reports the differences between a manifest and kubeadm's template, other than flags and
-// hostPath volumes. They come from patches, extraEnvs and manual edits.
+// checkPod reports the differences between a manifest and kubeadm's template, other than flags,
+// hostPath volumes, variables and requests. They come from patches and manual edits.
 func (c *converter) checkPod(n *node, component string, p *pod) {
 	prefix := blockOf(component)
 	c.reportOdd(n, prefix, p.odd)
@@ -140,11 +140,14 @@ func (c *converter) checkPod(n *node, component string, p *pod) {
 	}) {
 		c.refuse(n, "Wait until the kubelet has started the pod, or repair the manifest. Replace each $(VARIABLE) in it with the value.", "No process runs with the flags of %s.", manifestPath(component))
 	}
-	differences := podDifferences(p.Spec, leaves{
+	spec := p.Spec.DeepCopy() // without the fields that envAndRequests converts
+	first := &spec.Containers[0]
+	first.Env = slices.DeleteFunc(first.Env, isPlainVariable)
+	delete(first.Resources.Requests, corev1.ResourceCPU)
+	delete(first.Resources.Requests, corev1.ResourceMemory)
+	differences := podDifferences(*spec, leaves{
 		"hostNetwork": true, "priority": int64(2000001000), "priorityClassName": "system-node-critical",
 		at("securityContext", "seccompProfile", "type"):      "RuntimeDefault",
-		at("container", "resources", "requests", "cpu"):      map[string]string{apiServer: "250m", controllerManager: "200m", scheduler: "100m", etcd: "100m"}[component],
-		at("container", "resources", "requests", "memory"):   map[string]string{etcd: "100Mi"}[component],
 		at("container", "livenessProbe", "failureThreshold"): int64(8), at("container", "livenessProbe", "initialDelaySeconds"): int64(10),
 		at("container", "livenessProbe", "periodSeconds"): int64(10), at("container", "livenessProbe", "timeoutSeconds"): int64(15),
 		at("container", "readinessProbe", "failureThreshold"): int64(3), at("container", "readinessProbe", "periodSeconds"): int64(1),

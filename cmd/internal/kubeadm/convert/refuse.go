@@ -1,11 +1,13 @@
 package convert
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -62,6 +64,7 @@ func Access(h *Host) (address string, kubeconfig []byte, err error) {
 // CheckNodes returns an error for each node that kinstall can't import with any setting.
 func CheckNodes(nodes []corev1.Node) error {
 	var problems []error
+	unsupported := "" // the oldest unsupported version
 	for _, n := range nodes {
 		fail := func(format string, args ...any) {
 			problems = append(problems, fmt.Errorf("node %q: %w", n.Name, fmt.Errorf(format, args...)))
@@ -72,8 +75,9 @@ func CheckNodes(nodes []corev1.Node) error {
 				return otherInstaller(name)
 			}
 		}
-		if supported := inventory.SupportedMinors(); !slices.Contains(supported, inventory.MinorOf(versionIn(info.KubeletVersion))) {
-			fail("Kubernetes %s is not supported; use kubeadm to upgrade to one of %s", info.KubeletVersion, strings.Join(supported, ", "))
+		if version := versionIn(info.KubeletVersion); !slices.Contains(inventory.SupportedMinors(), inventory.MinorOf(version)) &&
+			(unsupported == "" || inventory.CompareVersions(version, unsupported) < 0) {
+			unsupported = cmp.Or(version, "0.0.0")
 		}
 		switch runtime, _, _ := strings.Cut(info.ContainerRuntimeVersion, "://"); runtime {
 		case inventory.RuntimeContainerd:
@@ -89,7 +93,27 @@ func CheckNodes(nodes []corev1.Node) error {
 			fail("the node has no InternalIP; set the kubelet's --node-ip, or delete the node if it no longer exists")
 		}
 	}
+	if unsupported != "" {
+		problems = append(problems, fmt.Errorf("the cluster has Kubernetes %s, which is not supported; %s", unsupported, upgradePath(unsupported)))
+	}
 	return errors.Join(problems...)
+}
+
+// upgradePath says how a cluster gets from an unsupported version to a supported one.
+func upgradePath(version string) string {
+	supported := inventory.SupportedMinors()
+	oldest := inventory.PatchOf(supported[0])
+	steps := inventory.MinorsBetween(version, oldest)
+	if steps <= 0 || !strings.HasPrefix(version, "1.") {
+		return "this release of kinstall supports " + strings.Join(supported, ", ")
+	}
+	var path []string
+	last, _ := strconv.Atoi(strings.TrimPrefix(supported[0], "1."))
+	for minor := last - steps + 1; minor <= last; minor++ {
+		path = append(path, fmt.Sprintf("1.%d", minor))
+	}
+	return "upgrade all nodes with kubeadm to the latest patch release of " + strings.Join(path, ", then ") +
+		", and import again. kubeadm can't skip a minor version: https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/kubeadm-upgrade/"
 }
 
 // NodeAddress returns a node's first internal address, or the zero Addr.

@@ -2,6 +2,7 @@ package convert
 
 import (
 	"cmp"
+	"path"
 	"reflect"
 	"slices"
 	"strings"
@@ -35,10 +36,7 @@ func (c *converter) runtimes() {
 		r := nodeRuntime{own: &block{kind: "runtime"}}
 		c.containerd(n, &r)
 		c.proxy(n, kind, r.own)
-		if limit := strings.TrimSpace(n.Output[ContainerdLimit]); limit != "" {
-			c.report(n, "containerd.LimitNOFILE", "Move the line into a drop-in in /etc/systemd/system/containerd.service.d, or accept that new containers get systemd's soft limit of 1024 open files.",
-				"containerd.service sets %s, and kinstall's unit does not.", limit)
-		}
+		c.limits(n)
 		all[n], settings = r, append(settings, c.withoutSecrets(n, "runtime.settings", r.settings))
 	}
 	output := func(key string) func(*node) string { return func(n *node) string { return versionIn(n.Output[key]) } }
@@ -47,7 +45,7 @@ func (c *converter) runtimes() {
 	if version := output(CNIVersion)(c.nodes[0]); strings.HasPrefix(version, "1.") { // a CNI may install its own builds
 		b.set("cni_version", version)
 	}
-	b.set("sandbox_image", c.agreed(c.nodes, "runtime.sandbox_image", "The sandbox image", func(n *node) string { return all[n].sandbox }))
+	b.set("sandbox_image", c.agreed(c.nodes, "runtime.sandbox_image", "The sandbox image", func(n *node) string { return c.officialSandbox(all[n].sandbox) }))
 
 	// What all nodes share goes into the top-level block.
 	first := all[c.nodes[0]].own
@@ -74,6 +72,27 @@ func (c *converter) runtimes() {
 		own.set("settings", settings[i].nested())
 		n.block.blocks = append(n.block.blocks, own)
 	}
+}
+
+// limits reports the resource limits of containerd's unit file, which containers inherit.
+func (c *converter) limits(n *node) {
+	for _, limit := range strings.Fields(n.Output[ContainerdLimit]) {
+		if strings.HasPrefix(limit, "LimitNOFILE=") {
+			c.report(n, "containerd.LimitNOFILE", "Move the line into a drop-in in /etc/systemd/system/containerd.service.d, or accept that new containers get systemd's soft limit of 1024 open files.",
+				"containerd.service sets %s, and kinstall's unit does not.", limit)
+		} else {
+			c.note("containerd.service sets %s, and kinstall's unit does not. To keep the limit for new containers, move the line into a drop-in in /etc/systemd/system/containerd.service.d.", limit)
+		}
+	}
+}
+
+// officialSandbox returns the official pause image in place of one from the registry that the
+// official images replace.
+func (c *converter) officialSandbox(image string) string {
+	if name := path.Base(image); strings.HasPrefix(image, c.registry+"/") && strings.HasPrefix(name, "pause:") {
+		return "registry.k8s.io/" + name
+	}
+	return image
 }
 
 // newest returns the newest version of a program on any node, and reports the nodes that the

@@ -48,6 +48,9 @@ func (r *Result) Verify(file string, options inventory.Options, store plan.Autho
 		return
 	}
 	r.PKIDir = inv.PKI.Dir
+	if inv.BalancesLocally() {
+		r.note("The takeover installs HAProxy on every node, through which the node reaches all API servers (load_balancer \"local\").")
+	}
 	r.Lock = inventory.FormatLock(plan.ProposeLock(inv, inventory.Lock{}, nil))
 
 	// Compile only what was generated. Add-ons from the settings may need downloads.
@@ -77,6 +80,7 @@ func (r *Result) Verify(file string, options inventory.Options, store plan.Autho
 	}
 	if !diags.HasErrors() {
 		r.compare(p)
+		r.noteChanges(p)
 	}
 }
 
@@ -159,7 +163,7 @@ func (b *block) remove(p place) bool {
 		parent.blocks = slices.DeleteFunc(parent.blocks, func(inner *block) bool { return inner == b })
 		return true
 	case len(p.keys) == 1 && slices.Contains([]string{"runc_version", "cni_version", "sandbox_image", "key_algorithm", "cert_validity", "ca_validity", "replicas"}, p.keys[0]),
-		len(p.keys) > 1 && slices.Contains([]string{"args", "settings", "labels"}, p.keys[0]):
+		len(p.keys) > 1 && slices.Contains([]string{"args", "settings", "labels", "env", "requests"}, p.keys[0]):
 		return removeKey(b.values, p.keys)
 	}
 	return false

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	clientcmdv1 "k8s.io/client-go/tools/clientcmd/api/v1"
@@ -70,7 +71,7 @@ func (m *machine) readObjects(ctx context.Context, address string, kubeconfig []
 	}}
 	defer transport.CloseIdleConnections()
 	client := &http.Client{Transport: transport, Timeout: timeout}
-	get := func(path string, into any) error {
+	get := func(ctx context.Context, path string, into any) error {
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://kubernetes"+path, nil)
 		if err != nil {
 			return err
@@ -92,7 +93,7 @@ func (m *machine) readObjects(ctx context.Context, address string, kubeconfig []
 	cluster := &convert.Cluster{}
 	for next, more := "", true; more; more = next != "" {
 		var page corev1.NodeList
-		if err := get("/api/v1/nodes?limit=500&continue="+url.QueryEscape(next), &page); err != nil {
+		if err := get(ctx, "/api/v1/nodes?limit=500&continue="+url.QueryEscape(next), &page); err != nil {
 			return nil, err
 		}
 		cluster.Nodes, next = append(cluster.Nodes, page.Items...), page.Continue
@@ -100,11 +101,22 @@ func (m *machine) readObjects(ctx context.Context, address string, kubeconfig []
 	const core, apps = "/api/v1/namespaces/kube-system/", "/apis/apps/v1/namespaces/kube-system/"
 	for path, into := range map[string]any{
 		core + "configmaps/kubeadm-config": &cluster.KubeadmConfig, core + "configmaps/kube-proxy": &cluster.ProxyConfig, core + "configmaps/coredns": &cluster.DNSConfig,
-		core + "services/kube-dns": &cluster.DNSService, apps + "daemonsets/kube-proxy": &cluster.Proxy, apps + "deployments/coredns": &cluster.DNS,
+		core + "services": &cluster.Services, core + "services/kube-dns": &cluster.DNSService, apps + "daemonsets/kube-proxy": &cluster.Proxy, apps + "deployments/coredns": &cluster.DNS,
 	} {
-		if err := get(path, into); err != nil {
+		if err := get(ctx, path, into); err != nil {
 			return nil, err
 		}
 	}
-	return cluster, nil
+	cluster.KubeletConfigs = make([]json.RawMessage, len(cluster.Nodes))
+	return cluster, Reader{Parallelism: parallelKubelets}.each(len(cluster.Nodes), func(i int) error {
+		ctx, cancel := context.WithTimeout(ctx, kubeletTimeout)
+		defer cancel()
+		_ = get(ctx, "/api/v1/nodes/"+url.PathEscape(cluster.Nodes[i].Name)+"/proxy/configz", &cluster.KubeletConfigs[i]) // the conversion notes a missing answer
+		return nil
+	})
 }
+
+const (
+	parallelKubelets = 32
+	kubeletTimeout   = 10 * time.Second
+)

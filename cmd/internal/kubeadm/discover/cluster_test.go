@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -92,7 +93,7 @@ func (c *testCluster) addHost(name, address string) *testHost {
 	h.write("bin/getent", "#!/bin/sh\n[ \"$3\" = first.example.com ] && echo '10.0.0.11       STREAM'\n")
 	h.write("bin/runc", "#!/bin/sh\necho runc version 1.3.0\n")
 	h.write("bin/systemctl", "#!/bin/sh\ncase $2$4 in *FragmentPath*) echo /containerd.service;; *kubelet.service) echo 1;; *containerd.service) echo 2;; *) echo 0;; esac\n")
-	h.write("proc/2/exe", "#!/bin/sh\ncat "+h.root+"/defaults.toml\n")
+	h.write("proc/2/exe", "#!/bin/sh\n[ \"$2\" = default ] && cat "+h.root+"/defaults.toml\n")
 	h.write("defaults.toml", "version = 3\nroot = '/var/lib/containerd'\n[plugins.'io.containerd.cri.v1.images'.pinned_images]\nsandbox = 'registry.k8s.io/pause:3.10.1'\n")
 	h.write("etc/containerd/config.toml", "version = 2\nroot = '/var/lib/containerd'\n[plugins.'io.containerd.grpc.v1.cri'.containerd.runtimes.runc.options]\nSystemdCgroup = true\n")
 	c.hosts[name] = h
@@ -183,7 +184,7 @@ func (c *testCluster) start() {
 		}
 	}
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, name, _ := strings.Cut(r.URL.Path, "/kube-system/")
+		name := regexp.MustCompile(`.*/(kube-system|nodes)/`).ReplaceAllString(r.URL.Path, "")
 		switch {
 		case r.Method != http.MethodGet:
 			c.t.Errorf("the import sent %s %s", r.Method, r.URL)

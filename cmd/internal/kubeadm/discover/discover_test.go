@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -145,8 +144,7 @@ conntrack: {maxPerCore: 0, tcpCloseWaitTimeout: 0s}
 	w.flags = []string{"--hostname-override=w1", "--v", "2", "--config-dir=/etc/kubelet.d"}
 	w.write("etc/kubelet.d/10.conf", "podPidsLimit: 4096\n")
 	w.environ = "HTTPS_PROXY=http://proxy.example.com:3128\x00NO_PROXY=.example.com\x00"
-	w.replace("etc/containerd/config.toml", "version = 2", "version = 2\nimports = ['conf.d/*.toml']")
-	w.write("etc/containerd/conf.d/gpu.toml", "version = 2\n[plugins.'io.containerd.grpc.v1.cri'.containerd.runtimes.nvidia]\nruntime_type = 'io.containerd.runc.v2'\n"+
+	w.write("etc/containerd/config.toml", w.read("etc/containerd/config.toml")+"[plugins.'io.containerd.grpc.v1.cri'.containerd.runtimes.nvidia]\nruntime_type = 'io.containerd.runc.v2'\n"+
 		"[plugins.'io.containerd.grpc.v1.cri'.registry.configs.'registry.example.com'.auth]\nusername = 'puller'\npassword = 'hunter2'\n")
 	for _, h := range c.hosts {
 		h.write("etc/containerd/certs.d/docker.io/hosts.toml", "server = 'https://registry-1.docker.io'\n[host.'https://z.example.com']\ncapabilities = ['pull', 'resolve']\n[host.'https://a.example.com']\n")
@@ -178,14 +176,14 @@ func TestAllFindingsAtOnce(t *testing.T) {
 controlPlaneEndpoint: 10.0.0.10
 etcd: {local: {serverCertSANs: [etcd.example.com]}}
 apiServer:
-  extraEnvs: [{name: GOGC, value: hunter2}]
+  extraEnvs: [{name: OS_LOGIN, value: hunter2}]
   extraArgs:
   - {name: encryption-provider-config, value: /etc/kubernetes/pki/enc.yaml}
   - {name: service-account-issuer, value: "https://issuer.example.com"}
   - {name: requestheader-allowed-names, value: other}
 controllerManager: {extraArgs: [{name: leader-elect, value: "false"}]}
 `, map[string]string{"etc/kubernetes/pki/enc.yaml": encryptionFile("aesgcm"), "etc/kubernetes/manifests/vip.yaml": "# kube-vip\n"})
-	c.hosts["cp1"].replace("etc/kubernetes/manifests/etcd.yaml", "cpu: 100m", "cpu: 500m")
+	c.hosts["cp1"].replace("etc/kubernetes/manifests/etcd.yaml", "      requests:\n", "      limits: {cpu: 500m}\n      requests:\n")
 	c.hosts["cp2"].replace("etc/kubernetes/manifests/kube-scheduler.yaml", "- kube-scheduler\n", "- kube-scheduler\n    - --v=4\n")
 	w := c.hosts["w1"]
 	w.write("etc/kubernetes/manifests/agent.yaml", "# a pod\n")
@@ -196,8 +194,8 @@ controllerManager: {extraArgs: [{name: leader-elect, value: "false"}]}
 	c.objects["configmaps/coredns"] = bytes.Replace(c.objects["configmaps/coredns"], []byte(`ready\n`), []byte(`ready\n rewrite name a b\n`), 1)
 	delete(c.objects, "daemonsets/kube-proxy")
 	check(t, must(c.read("")), []string{
-		"image-repository", "etcd.san:etcd.example.com", "api_server.env.GOGC", "aesgcm", "service-account-issuer", "api_server.args.requestheader-allowed-names",
-		"controller_manager.args.leader-elect", "static-pod:vip.yaml", "static-pod:agent.yaml", "etcd.resources.requests.cpu", "scheduler.args.v:differs",
+		"image-repository", "etcd.san:etcd.example.com", "api_server.env.OS_LOGIN", "aesgcm", "service-account-issuer", "api_server.args.requestheader-allowed-names",
+		"controller_manager.args.leader-elect", "static-pod:vip.yaml", "static-pod:agent.yaml", "etcd.resources.limits.cpu", "scheduler.args.v:differs",
 		"host:w1.kubelet.settings.readOnlyPort", "host:w1.kubelet.settings.noSuchField", "runtime.proxy.http", "containerd.env.GODEBUG", "runtime.version", "containerd.LimitNOFILE",
 	}, `dns { kind = "none" }`, `kube_proxy { mode = "none" }`)
 }
@@ -277,25 +275,6 @@ func TestDualStack(t *testing.T) {
 	check(t, must(c.read("")), nil, `pod_cidr_v6 = "fd00:10:244::/56"`, `service_cidr_v6 = "fd00:10:96::/112"`, `address_v6 = "fd00::2"`, `pod_subnet_v6 = "fd00:10:244:2::/64"`)
 }
 
-// Most guides save the complete default configuration, and then change one line.
-func TestContainerdDefaultsAreOmitted(t *testing.T) {
-	archives, _ := filepath.Glob(filepath.Join(must(os.UserCacheDir()), "kinstall/lab/mirror/github.com/containerd/containerd/releases/download/*/*-amd64.tar.gz"))
-	if len(archives) == 0 {
-		t.Skip("needs containerd in the lab's mirror")
-	}
-	c := newCluster(t, "1.37", 1, podSubnet, nil)
-	dir := t.TempDir()
-	must(exec.Command("tar", "-C", dir, "-xzf", archives[0], "bin/containerd").Output())
-	defaults := string(must(exec.Command(dir+"/bin/containerd", "config", "default").Output()))
-	for _, h := range c.hosts {
-		h.write("defaults.toml", defaults)
-		h.write("etc/containerd/config.toml", defaults)
-		h.replace("etc/containerd/config.toml", "SystemdCgroup = false", "SystemdCgroup = true")
-		h.write("etc/containerd/conf.d/debug.toml", "[debug]\nlevel = 'debug'\n")
-	}
-	check(t, must(c.read("")), nil, `settings = { debug = { level = "debug" } } }`)
-}
-
 // The comparison with the compiled plan finds a value that is lost after the conversion.
 func TestLostValueIsReported(t *testing.T) {
 	c := newCluster(t, "1.37", 1, podSubnet+"apiServer: {extraArgs: [{name: max-requests-inflight, value: '800'}]}\n", nil)
@@ -308,7 +287,7 @@ func TestUnsupportedNodes(t *testing.T) {
 	c := newCluster(t, "1.37", 1, podSubnet, nil)
 	c.nodes[0].Status.NodeInfo.ContainerRuntimeVersion = "cri-o://1.36.0"
 	c.nodes[1].Status.NodeInfo.KubeletVersion = "v1.30.4"
-	if _, err := c.read(""); err == nil || !strings.Contains(err.Error(), "CRI-O") || !strings.Contains(err.Error(), "v1.30.4 is not supported") {
+	if _, err := c.read(""); err == nil || !strings.Contains(err.Error(), "CRI-O") || !strings.Contains(err.Error(), "1.30.4, which is not supported; upgrade all nodes with kubeadm to the latest patch release of 1.31, then 1.32, then 1.33,") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -27,7 +27,7 @@ const (
 var functions string
 
 var inspection = shell.Set("addresses", convert.Addresses, "endpoint_addresses", convert.EndpointAddresses, "containerd_defaults", convert.ContainerdDefaults,
-	"containerd_limit", convert.ContainerdLimit, "runc_version", convert.RuncVersion, "cni_version", convert.CNIVersion) + inspectScript
+	"containerd_dump", convert.ContainerdDump, "containerd_limit", convert.ContainerdLimit, "runc_version", convert.RuncVersion, "cni_version", convert.CNIVersion) + inspectScript
 
 //go:embed inspect.sh
 var inspectScript string

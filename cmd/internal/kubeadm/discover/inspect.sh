@@ -12,8 +12,11 @@ for unit in kubelet containerd; do
 	case $unit in
 	containerd)
 		"$p/exe" config default 2>/dev/null | record output "$containerd_defaults"
-		grep -qs '^LimitNOFILE=' "$root"/etc/systemd/system/containerd.service.d/*.conf ||
-			grep -s '^LimitNOFILE=' "$root$(systemctl show --property=FragmentPath --value containerd.service)" | record output "$containerd_limit"
+		config=$(tr '\0' '\n' <"$p/cmdline" | sed -nE '/^--?(c|config)$/{n;p;}; s/^--?(c|config)=//p' | tail -n 1)
+		timeout 30 "$p/exe" ${config:+--config "$config"} config dump 2>/dev/null | record output "$containerd_dump"
+		grep -s '^Limit[A-Z]*=' "$root$(systemctl show --property=FragmentPath --value containerd.service)" | while read -r limit; do
+			grep -qs "^${limit%%=*}=" "$root"/etc/systemd/system/containerd.service.d/*.conf || printf '%s\n' "$limit"
+		done | record output "$containerd_limit"
 		runc --version 2>/dev/null | record output "$runc_version" ;;
 	esac
 done
