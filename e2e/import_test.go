@@ -107,7 +107,10 @@ func (m *migration) follow(t *testing.T, words string) result {
 // importCluster writes the inventory, and makes it use the lab's mirror.
 func (m *migration) importCluster(t *testing.T) {
 	t.Helper()
-	m.follow(t, "kinstall import -out")
+	r := m.follow(t, "kinstall import -out")
+	if t.Log(r.stderr); strings.Contains(r.stderr, "derived it from the files") {
+		t.Error("the import did not read the effective configuration")
+	}
 	m.extend(t, fmt.Sprintf("artifacts {\n  source = %q\n}\n", m.mirror.Dir))
 	t.Logf("the inventory:\n%s", must(os.ReadFile(m.inventory)))
 }
@@ -159,6 +162,16 @@ func (m *migration) watch(t *testing.T, node, server string) func() pulse.Seen {
 // takeOver applies the imported inventory as the guide says, and checks the result.
 func (m *migration) takeOver(t *testing.T) {
 	t.Helper()
+	shown := m.run(t, "plan", m.inventory).stdout
+	t.Log(shown)
+	for _, flag := range []string{"+ --kubelet-certificate-authority ", "~ --allocate-node-cidrs true → false", "+ tlsCertFile ", "~ --peer-key-file "} {
+		if strings.Count(shown, flag) != 1 {
+			t.Errorf("the plan does not show %q once", flag)
+		}
+	}
+	if lines := strings.Count(shown, "\n"); lines > 140 {
+		t.Errorf("the plan has %d lines", lines)
+	}
 	r := m.follow(t, "kinstall apply")
 	t.Log(r.stdout[max(0, strings.LastIndex(r.stdout, "\nPlan: ")):])
 	m.settles(t, time.Minute, "after the takeover")

@@ -11,6 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/keys"
 	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/takeover"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -376,6 +377,19 @@ func TestTakeoverHidesCredentialsInManifests(t *testing.T) {
 	} {
 		if text := items[NewStepID("master-0", id)].Change.Text; text == nil || text.Before != want {
 			t.Errorf("%s: the plan shows %+v", id, text)
+		}
+	}
+}
+
+func TestFinalizeKeepsTheKubeconfigOfKubeVIP(t *testing.T) {
+	w, p := kubeadmWorld(t, importable(3)), importedPlan(t, importable(3), nil)
+	observed := w.observeImported(p)
+	observed.Hosts["master-0"].Facts.Put(fact.Key{Kind: fact.KindCondition, Name: "super-admin"}, []string{"kube-vip.yaml"})
+	for _, item := range takeover.Of(p.index()).Finalize(observed) {
+		host := item.Step.Host
+		removes := slices.Contains(item.Change.Fields, resource.Field{Name: "removes", After: "/etc/kubernetes/super-admin.conf"})
+		if removes != (host == "master-1" || host == "master-2") {
+			t.Errorf("%s: %v", host, item.Change.Fields)
 		}
 	}
 }

@@ -63,9 +63,12 @@ func Text(w io.Writer, doc Document, o Options) error {
 	t.health()
 	t.rollouts()
 	t.overview(sections)
-	if o.Brief && !o.Verbose {
+	switch {
+	case !o.Verbose && doc.hasSettings():
+		t.settings(sections)
+	case !o.Verbose && o.Brief:
 		t.existing(sections)
-	} else {
+	default:
 		for _, s := range sections {
 			t.section(s)
 		}

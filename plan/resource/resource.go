@@ -104,6 +104,9 @@ type Change struct {
 	Reasons []Reason `json:"reasons,omitempty"`
 	Fields  []Field  `json:"fields,omitempty"`
 	Text    *Text    `json:"text,omitempty"`
+	// Settings lists the flags or settings that differ, if another program wrote the old content and a
+	// diff of the lines would hide them. It has no secrets.
+	Settings []Field `json:"settings,omitempty"`
 	// Log holds the last log lines of a failing service. Hint is the likely cause, if kinstall
 	// recognizes it.
 	Log  []string `json:"log,omitempty"`

@@ -45,7 +45,7 @@ func Queries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 		queries = append(queries, resource.Process{Host: h.Name, Pod: etcdPod}.Query())
 	}
 	if h.Has(inventory.RoleMaster) {
-		queries = append(queries, keys.KubeadmQuery())
+		queries = append(queries, keys.KubeadmQuery(), mountedQuery)
 		for _, file := range savedCertificates {
 			queries = append(queries, fact.Query{Kind: fact.KindCertificates, Name: file})
 		}

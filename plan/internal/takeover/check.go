@@ -147,7 +147,7 @@ var handovers = map[resource.ID][]resource.Field{
 }
 
 // describe completes the planned change of a step on an imported host. It names the takeover as
-// the reason for a restart, and hides the credentials in kubeadm's files.
+// the reason for a restart, hides the credentials in kubeadm's files, and lists the changed settings.
 func describe(item model.Item, facts fact.Set) {
 	change, id := item.Change, item.Step.Resource.ID()
 	if !isImported(facts) || !change.Changes() {
@@ -155,7 +155,7 @@ func describe(item model.Item, facts fact.Set) {
 	}
 	if change.Text != nil {
 		shown := change.Text.Redacted()
-		change.Text = &shown
+		change.Text, change.Settings = &shown, changedSettings(id, shown, facts)
 	}
 	if isKubeadms(facts, id) && (change.Action == resource.Restart || change.Action == resource.Update) {
 		change.Reasons = []resource.Reason{{Cause: resource.Intent, Text: "restart: kinstall takes it over from kubeadm"}}

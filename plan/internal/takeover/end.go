@@ -162,6 +162,10 @@ func (c Cluster) Finalize(observed model.Observed) []model.Item {
 	for _, host := range c.Imported(observed) {
 		r := resource.Takeover{Action: resource.TakeoverFinalize, Files: c.leftovers(host, observed.Facts(host))}
 		r.Effects = []resource.Field{{Name: "removes", After: "the saved copies of kubeadm's files"}}
+		if mounted, _ := observed.Facts(host).Condition(mountedQuery.Name); len(mounted) > 0 {
+			r.Files = slices.DeleteFunc(r.Files, func(file string) bool { return file == superAdminConfig })
+			r.Effects = append(r.Effects, resource.Field{Name: "keeps", After: superAdminConfig + ", because " + mounted[0] + " uses it"})
+		}
 		for _, file := range r.Files {
 			r.Effects = append(r.Effects, resource.Field{Name: "removes", After: file})
 		}
@@ -175,6 +179,11 @@ func (c Cluster) Finalize(observed model.Observed) []model.Item {
 	}}, hosts))
 }
 
+const superAdminConfig = "/etc/kubernetes/super-admin.conf"
+
+// mountedQuery lists the static pods that use super-admin.conf, as kube-vip's does.
+var mountedQuery = fact.Query{Kind: fact.KindCondition, Name: "super-admin", Script: "grep -rlsF " + superAdminConfig + " " + layout.ManifestDirectory}
+
 // leftovers returns kubeadm's files on a host that no service reads any more. admin.conf is not
 // among them, because administrators and their scripts use it.
 func (c Cluster) leftovers(host string, facts fact.Set) []string {
@@ -182,7 +191,7 @@ func (c Cluster) leftovers(host string, facts fact.Set) []string {
 	if _, server := facts.Host.State.Record(string(serverID)); !server {
 		return files
 	}
-	files = append(files, "/etc/kubernetes/super-admin.conf")
+	files = append(files, superAdminConfig)
 	for _, ca := range []struct{ name, file string }{{layout.AuthorityEtcd, layout.EtcdCAFile}, {layout.AuthorityFrontProxy, layout.FrontProxyCAFile}} {
 		// Keep a key that the pki directory lacks, because the host may have the only copy.
 		if key := layout.KeyFile(ca.file); !c.PKI[ca.name].External && !c.Has(host, resource.AuthorityFile{Path: key}.ID()) {
