@@ -16,7 +16,7 @@ import (
 // package inventory reads files, and only files that belong to the inventory.
 func TestPlanIsPure(t *testing.T) {
 	forbidden := []string{"os", "os/exec", "os/signal", "os/user", "syscall", "net/http", "net/rpc", "net/smtp", "crypto/rand", "math/rand", "math/rand/v2", "io/ioutil", "plugin", "unsafe", "log", "log/slog"}
-	allowed := map[string][]string{filepath.Join("inventory", "load.go"): {"os"}, filepath.Join("inventory", "source.go"): {"os"}}
+	allowed := map[string][]string{filepath.Join("inventory", "load.go"): {"os"}, filepath.Join("inventory", "internal", "schema", "source.go"): {"os"}}
 	forbiddenCalls := map[string][]string{
 		"time":     {"Now", "Since", "Until", "Sleep", "After", "Tick", "NewTimer", "NewTicker", "AfterFunc"},
 		"net":      {"Dial", "DialTimeout", "DialTCP", "DialUDP", "Dialer", "Listen", "LookupHost", "LookupIP", "LookupAddr", "ResolveTCPAddr", "ResolveIPAddr", "Interfaces", "InterfaceAddrs"},
