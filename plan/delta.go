@@ -106,6 +106,15 @@ func (d *Delta) Skipped() []string { return d.current().Skipped() }
 // TooFew returns a problem if too few hosts are reachable to continue with -skip-unreachable.
 func (d *Delta) TooFew() []Problem { return d.current().TooFew() }
 
+// PostponedRenewal returns the finding that unreachable hosts keep certificates from being renewed,
+// or nil. Only a plan that skips unreachable hosts has this finding.
+func (d *Delta) PostponedRenewal() *HealthFinding {
+	if i := slices.IndexFunc(d.Health, func(f HealthFinding) bool { return f.Code == apply.CodeRenewalPostponed }); i >= 0 {
+		return &d.Health[i]
+	}
+	return nil
+}
+
 // History compares the inventory with the applies that the hosts have recorded.
 func (d *Delta) History() History { return d.current().History() }
 

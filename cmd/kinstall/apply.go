@@ -120,7 +120,7 @@ func (a *app) apply(c *cli.Context) error {
 		if err == nil {
 			err = a.saveKubeconfig(c, s)
 		}
-		return cmp.Or(err, blockedAddons(s.Delta))
+		return cmp.Or(err, incomplete(s.Delta))
 	}
 	if err := a.authorize(c, s.Delta, c.Bool("yes") || approved != nil, "\nApply these changes? Only 'yes' is accepted: ", "yes"); err != nil {
 		return err
@@ -129,7 +129,7 @@ func (a *app) apply(c *cli.Context) error {
 	if err = a.reportResult(c, file, approved, s.Delta, report, err); err == nil {
 		err = a.saveKubeconfig(c, s)
 	}
-	return cmp.Or(err, blockedAddons(s.Delta))
+	return cmp.Or(err, incomplete(s.Delta))
 }
 
 // showBeforeApply prints the changes that apply is about to make. If the user passed a saved plan,

@@ -97,8 +97,12 @@ func (a *app) printPlan(c *cli.Context, format render.Format, doc render.Documen
 	return a.page(w.Bytes(), format.Pages && !c.Bool("no-pager") && !c.Bool("yes"))
 }
 
-// blockedAddons returns an error if the plan skips any add-ons, and otherwise nil.
-func blockedAddons(d *plan.Delta) error {
+// incomplete returns an error if the plan skips a renewal of certificates or an add-on, and
+// otherwise nil.
+func incomplete(d *plan.Delta) error {
+	if f := d.PostponedRenewal(); f != nil {
+		return &exit.Error{Code: exit.Failure, Err: errors.New(f.Summary), Advice: f.Hint}
+	}
 	if len(d.BlockedAddons) == 0 {
 		return nil
 	}

@@ -72,8 +72,8 @@ func (a *app) plan(c *cli.Context) error {
 		return exit.Silently(problemCode(s.Delta))
 	case s.Delta.Blocked():
 		return exit.Silently(exit.Unreachable)
-	case len(s.Delta.BlockedAddons) > 0:
-		return blockedAddons(s.Delta)
+	case incomplete(s.Delta) != nil:
+		return incomplete(s.Delta)
 	case s.Delta.HealthUnknown() && s.Delta.Summary().Changes()+len(s.Delta.Later) == 0:
 		return exit.Silently(exit.Failure)
 	case c.Bool("detailed-exitcode") && s.Delta.Summary().Changes()+len(s.Delta.Later)+len(s.Delta.Health) > 0:

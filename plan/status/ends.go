@@ -59,7 +59,15 @@ func (j *judge) ends() {
 	}
 	slices.SortStableFunc(j.doc.Ends, func(a, b End) int { return a.Time.Compare(b.Time) })
 	apply := "`kinstall apply " + j.inventory.Path + "`"
-	j.due(due[byApply], apply+" renews the certificates that are due")
+	renew := apply
+	if len(due[byApply]) > 0 && len(j.Unreachable) > 0 {
+		renew = "`kinstall apply " + j.inventory.Path + " -skip-unreachable`"
+		if f := j.Plan.SkipUnreachable().Diff(j.Observed).PostponedRenewal(); f != nil {
+			j.find(Error, f.Code, "", f.Summary, f.Hint)
+			delete(due, byApply)
+		}
+	}
+	j.due(due[byApply], renew+" renews the certificates that are due")
 	j.due(due[byKubelet], "the kubelet has not renewed the certificate; `journalctl -u kubelet` shows why, and "+apply+" renews it")
 	for _, p := range j.AuthoritiesEnding() {
 		j.find(Warning, p.Code, "", p.Summary, "`kinstall plan "+j.inventory.Path+"` explains how to renew it")

@@ -72,6 +72,7 @@ func (d *Delta) Postpone() {
 	}
 	d.Items = items
 	d.Turns = slices.DeleteFunc(d.Turns, func(t rolling.Turn) bool { return !here[t.Step] })
+	d.Health = append(d.Health, d.postponedRenewals()...)
 }
 
 // TooFew returns a problem if too few hosts are reachable to continue with -skip-unreachable.

@@ -296,7 +296,7 @@ var (
 		"See the block listen in docs/reference/inventory.md.")
 	MissingEndpoint = NewClass(hcl.DiagError, "Missing endpoint",
 		"There are two control-plane nodes, but no load balancer and no endpoint, so clients have no address to connect to.",
-		"Add a load_balancer block, or set cluster.endpoint to your own load balancer.")
+		"Add load_balancer \"local\" {}, which is the default for three control-plane nodes or more. Or add another load_balancer block, or set cluster.endpoint to your own load balancer.")
 	UncoveredEndpoint = NewClass(hcl.DiagError, "Endpoint not in the certificate",
 		"The endpoint is not in the API server certificates, so clients would reject the connection.",
 		"Add it to cluster.cert_sans, or use the load balancer's name or address.")
