@@ -278,6 +278,9 @@ func CheckPolicies(inv *inventory.Inventory, contents map[string][]byte) hcl.Dia
 	return component.CheckPolicies(inv, contents)
 }
 
+// Etcdctl returns the command line that runs etcdctl on a member, with the member's credentials.
+func Etcdctl(inv *inventory.Inventory) string { return component.Etcdctl(inv) }
+
 // EtcdQuota returns the inventory's limit on etcd's database size, in bytes.
 func EtcdQuota(inv *inventory.Inventory) int64 {
 	return preflight.EtcdQuota(inv)

@@ -26,7 +26,7 @@ func healthyCluster(th *testHarness) {
 			cluster.Put(fact.Key{Kind: fact.KindNode, Name: h.Name}, fact.Node{Exists: true, Ready: true})
 			if h.Has(inventory.RoleEtcd) {
 				members.Members = append(members.Members, fact.EtcdMember{ID: uint64(i + 1), Name: h.Name, Healthy: true,
-					PeerURLs: []string{"https://" + h.Address.String() + ":2380"}, Size: 20 << 20, Quota: 2 << 30})
+					PeerURLs: []string{"https://" + h.Address.String() + ":2380"}, Size: 20 << 20, InUse: 12 << 20, Quota: 2 << 30})
 			}
 		}
 		cluster.Put(fact.EtcdMembersKey, members)

@@ -468,6 +468,8 @@ type EtcdMember struct {
 	// Size is the size of the member's database, and Quota its limit, in bytes. Both are 0 if the
 	// member did not answer. etcd reports the quota since 3.6.
 	Size, Quota int64
+	// InUse is the part of Size that a defragmentation would keep.
+	InUse int64
 }
 
 // EtcdMembers is etcd's list of members, sorted by name and ID.

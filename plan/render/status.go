@@ -161,7 +161,8 @@ func (t *text) parts(doc status.Document) {
 		if e.Leader != "" {
 			leader = "leader " + e.Leader
 		}
-		part("etcd", fmt.Sprintf("%d of %d healthy, %s, database %s of %s", healthy, len(e.Members), leader, status.Size(e.Size), status.Size(e.Quota)))
+		part("etcd", fmt.Sprintf("%d of %d healthy, %s", healthy, len(e.Members), leader))
+		part("etcd database", fmt.Sprintf("%s of %s, %s in use", status.Size(e.Size), status.Size(e.Quota), status.Size(e.InUse)))
 	}
 	if e := doc.Etcd; e != nil {
 		part("backups", backupLine(e.Backups))

@@ -12,8 +12,9 @@ import (
 type Etcd struct {
 	Members []Member `json:"members"` // empty if etcd does not respond
 	Leader  string   `json:"leader,omitempty"`
-	Size    int64    `json:"size"`  // size of the largest member database, in bytes
-	Quota   int64    `json:"quota"` // maximum database size, in bytes
+	Size    int64    `json:"size"`   // size of the largest member database, in bytes
+	InUse   int64    `json:"in_use"` // the part of the size that a defragmentation would keep
+	Quota   int64    `json:"quota"`  // maximum database size, in bytes
 	Alarms  []string `json:"alarms"`
 	Backups Backups  `json:"backups"`
 }
@@ -48,7 +49,8 @@ func (j *judge) etcd() {
 		if m.ID == found.Leader {
 			e.Leader = m.Name
 		}
-		if e.Size = max(e.Size, m.Size); m.Quota > 0 {
+		e.Size, e.InUse = max(e.Size, m.Size), max(e.InUse, m.InUse)
+		if m.Quota > 0 {
 			e.Quota = m.Quota
 		}
 		e.Members = append(e.Members, Member{m.Name, m.Healthy, m.Learner})
@@ -76,7 +78,12 @@ func (j *judge) etcd() {
 		}
 		j.find(Critical, "etcd-alarm", "", "etcd has raised the alarm "+alarm, hint)
 	}
-	if len(e.Alarms) == 0 && e.Size*100 >= e.Quota*largeDatabase {
+	switch {
+	case len(e.Alarms) > 0 || e.Size*100 < e.Quota*largeDatabase:
+	case e.InUse*2 < e.Quota:
+		j.find(Warning, "etcd-fragmented", "", fmt.Sprintf("etcd's database has %s in use, but takes %s of its %s quota", Size(e.InUse), Size(e.Size), Size(e.Quota)),
+			"defragment it, on any member: `"+plan.Etcdctl(j.inventory)+" --command-timeout=5m defrag --cluster`")
+	default:
 		j.find(Warning, "etcd-almost-full", "", fmt.Sprintf("etcd's database uses %s of its %s quota", Size(e.Size), Size(e.Quota)),
 			"raise quota-backend-bytes in the inventory's etcd { args } before etcd starts to reject writes")
 	}

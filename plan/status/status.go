@@ -16,7 +16,7 @@ import (
 )
 
 // FormatVersion is the version of the JSON document. The rules of render.FormatVersion apply.
-const FormatVersion = "1.4"
+const FormatVersion = "1.5"
 
 // Document is the status of a cluster. Text from hosts is included without escaping.
 type Document struct {

@@ -54,7 +54,9 @@ var stories = []struct {
 	{"an alarm", func(w *world) {
 		w.members.Full, w.members.Alarms = true, []string{"NOSPACE on master-2"}
 	}, "critical: etcd has raised the alarm NOSPACE on master-2 [etcd-alarm]", false},
-	{"a large database", func(w *world) { w.members.Members[2].Size = 1800 << 20 },
+	{"a fragmented database", func(w *world) { w.members.Members[2].Size = 1800 << 20 },
+		"warning:  etcd's database has 31 MiB in use, but takes 1.8 GiB of its 2.0 GiB", false},
+	{"a large database", func(w *world) { w.members.Members[2].Size, w.members.Members[2].InUse = 1800<<20, 1700<<20 },
 		"warning:  etcd's database uses 1.8 GiB of its 2.0 GiB quota [etcd-almost-full]", false},
 	{"a disk is nearly full", func(w *world) {
 		w.host("worker-1", func(o *plan.Observation) {

@@ -76,7 +76,7 @@ func newWorld(t *testing.T) *world {
 		if h.Has(inventory.RoleEtcd) {
 			w.add(h.Name, resource.Unit{Name: "etcd.service"})
 			w.members.Members = append(w.members.Members, fact.EtcdMember{ID: uint64(len(w.members.Members) + 1), Name: h.Name, Healthy: true,
-				PeerURLs: []string{"https://" + h.Address.String() + ":2380"}, Size: 48 << 20, Quota: 2 << 30})
+				PeerURLs: []string{"https://" + h.Address.String() + ":2380"}, Size: 48 << 20, InUse: 31 << 20, Quota: 2 << 30})
 			w.began(h.Name, now.Add(-200*day))
 			w.backup(h.Name, time.Time{})
 		}

@@ -50,6 +50,7 @@ func EtcdMembers(ctx context.Context, members []Member, tlsConfig *tls.Config) (
 		for _, v := range views {
 			if v.status != nil && v.status.Header.MemberId == m.ID {
 				m.Healthy, m.Size, m.Quota = v.status.Leader != 0, v.status.DbSize, v.status.DbSizeQuota
+				m.InUse = v.status.DbSizeInUse
 			}
 		}
 	}
