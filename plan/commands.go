@@ -113,9 +113,13 @@ func (p *Plan) Reboot(o RebootOptions) *Plan {
 }
 
 // CheckReboots returns a plan that also sends fact.RebootQuery to each host.
-func (p *Plan) CheckReboots() *Plan {
+func (p *Plan) CheckReboots() *Plan { return p.Ask(fact.RebootQuery()) }
+
+// Ask returns a plan that sends these queries to each host, in addition to those of its steps. They
+// replace the queries of an earlier call.
+func (p *Plan) Ask(queries ...fact.Query) *Plan {
 	other := p.clone()
-	other.asks = []fact.Query{fact.RebootQuery()}
+	other.asks = queries
 	return other
 }
 

@@ -52,7 +52,7 @@ func (a *app) runStatus(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	r.adapt = func(_ *pipeline.Prepared, p *plan.Plan) (*plan.Plan, error) { return p.CheckReboots(), nil }
+	r.adapt = func(_ *pipeline.Prepared, p *plan.Plan) (*plan.Plan, error) { return p.Ask(status.Queries()...), nil }
 	s, err := a.survey(c, r, "")
 	if err != nil {
 		return err

@@ -665,6 +665,15 @@ func (s Set) Image(ref string) (Image, error) { return get[Image](s.answers, Kin
 // Node returns the answer about a Kubernetes node.
 func (s Set) Node(name string) (Node, error) { return get[Node](s.answers, KindNode, name) }
 
+// NodesKey is the key of all Node objects, by name. Any query of the kind KindNode adds this answer.
+var NodesKey = Key{Kind: "nodes"}
+
+// Nodes returns all Node objects by name, or nil if no node was queried.
+func (s Set) Nodes() map[string]Node {
+	nodes, _ := s.answers[NodesKey].(map[string]Node)
+	return nodes
+}
+
 // Object returns the answer about a Kubernetes object.
 func (s Set) Object(name string) (Object, error) { return get[Object](s.answers, KindObject, name) }
 

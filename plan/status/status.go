@@ -142,6 +142,8 @@ func New(d *plan.Delta, failed map[resource.Check]error) Document {
 		j.api()
 		j.health()
 		j.nodes()
+		j.unknownNodes()
+		j.staleRules()
 		j.otherPrograms()
 		j.ends()
 		j.reboots()

@@ -84,6 +84,14 @@ var stories = []struct {
 		w.node("worker-1", fact.Node{Message: "Kubelet stopped posting node status."})
 		w.unit("worker-1", plan.KubeletUnit, fact.Unit{LoadState: "loaded", ActiveState: "inactive", UnitFileState: "enabled"})
 	}, "error:    worker-1: kubelet.service is inactive: NotReady: Kubelet stopped", false},
+	{"a forgotten worker has returned", func(w *world) {
+		w.observed.Cluster.Put(fact.NodesKey, map[string]fact.Node{"worker-1": {}, "worker-9": {Ready: true}})
+	}, "error:    the Node worker-9 is not in the inventory, but gets pods", false},
+	{"a virtual kubelet", func(w *world) {
+		w.observed.Cluster.Put(fact.NodesKey, map[string]fact.Node{"virtual": {Ready: true, Taints: []fact.Taint{{Key: "provider", Effect: "NoSchedule"}}}})
+	}, "healthy: cluster production, Kubernetes 1.37.3, 7 hosts, 2026-12-21 09:26:53 UTC", false},
+	{"stale iptables rules", func(w *world) { w.put("worker-1", fact.KindCondition, "stale-rules", []string{"legacy"}) },
+		"error:    worker-1: iptables-legacy has stale rules of kube-proxy, which may", false},
 	{"a node is under pressure", func(w *world) {
 		w.node("worker-1", fact.Node{Ready: true, Pressure: []string{"DiskPressure: kubelet has disk pressure"}})
 	}, "error:    worker-1: DiskPressure: kubelet has disk pressure [node-unhealthy]", false},

@@ -103,6 +103,7 @@ func (c *Client) Observe(ctx context.Context, queries []fact.Query) (fact.Set, e
 		for i := range list.Items {
 			found[list.Items[i].Name] = NodeFact(&list.Items[i])
 		}
+		set.Put(fact.NodesKey, found)
 		for _, q := range nodes {
 			node := found[q.Name]
 			if q.Pods && node.Exists {
