@@ -421,6 +421,7 @@ func TestCommandOutput(t *testing.T) {
 		}, args: []string{"apply", "lab.hcl", "-yes"}},
 		{name: "status", setup: healthyCluster, args: []string{"status", "lab.hcl"}, calls: []string{"observe shaolin,wudang,emei,huashan", "look at 5", "close"}},
 		{name: "status-json", setup: healthyCluster, args: []string{"status", "lab.hcl", "-json"}},
+		{name: "status-prometheus", setup: healthyCluster, args: []string{"status", "lab.hcl", "-prometheus"}},
 		{name: "status-unhealthy", setup: func(th *testHarness) {
 			healthyCluster(th)
 			th.fleet.failed = map[resource.Check]error{{Kind: resource.CheckAPIServer, Host: "emei"}: &fact.NotReadyError{Server: "emei", Err: errors.New("\x1b[2Jconnection refused")}}

@@ -39,6 +39,7 @@ not run, and 4 if a host can't be reached.`,
 		Flags: joined([]cli.Flag{
 			&cli.BoolFlag{Name: "watch", Usage: "refresh every 5 seconds until you press Ctrl-C"},
 			&cli.BoolFlag{Name: "json", Usage: "print the status as JSON (docs/status.schema.json); with -watch, print one object per line"},
+			&cli.BoolFlag{Name: "prometheus", Usage: "print the status in Prometheus' text format"},
 			noColorFlag(),
 			parallelismFlag(), observeTimeoutFlag(),
 		}, becomeFlags(), secretFlags(), inventoryFlags()),
@@ -51,6 +52,9 @@ func (a *app) runStatus(c *cli.Context) error {
 	r, err := requestOf(c)
 	if err != nil {
 		return err
+	}
+	if c.Bool("prometheus") && (c.Bool("json") || c.Bool("watch")) {
+		return exit.Usage("", "kinstall status: -prometheus can't be used with -json or -watch")
 	}
 	r.adapt = func(_ *pipeline.Prepared, p *plan.Plan) (*plan.Plan, error) { return p.Ask(status.Queries()...), nil }
 	s, err := a.survey(c, r, "")
@@ -92,6 +96,9 @@ func statusCode(doc status.Document) error {
 
 // printStatus prints the status. With -watch on a terminal, it clears the screen first.
 func (a *app) printStatus(c *cli.Context, doc status.Document) error {
+	if c.Bool("prometheus") {
+		return render.Metrics(a.Out, doc)
+	}
 	var page bytes.Buffer
 	watch := c.Bool("watch")
 	if c.Bool("json") {
