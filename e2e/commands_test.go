@@ -74,6 +74,12 @@ func TestCommands(t *testing.T) {
 			if r := w.run(t, "status", w.inventory); r.code != 1 || !strings.Contains(r.stdout, "kubelet") {
 				t.Errorf("status with a stopped kubelet: %s", r)
 			}
+			w.run(t, "status", w.inventory, "-support-bundle", filepath.Join(w.dir, "support.tgz"))
+			for _, log := range []string{"songshan/kubelet.service", "taishan/etcd.service", "taishan/kube-apiserver"} {
+				if r := w.exec(t, "tar", "-xzOf", filepath.Join(w.dir, "support.tgz"), "kinstall-support/logs/"+log+".log"); strings.Count(r.stdout, "\n") < 10 {
+					t.Errorf("the support bundle lacks the log of %s: %s", log, r)
+				}
+			}
 			w.ssh(t, "songshan", "systemctl start kubelet")
 			eventually(t, time.Minute, "the kubelet gets a serving certificate", func() string {
 				r := w.mustRun(t, "approve", w.inventory)
@@ -132,6 +138,13 @@ func TestCommands(t *testing.T) {
 				t.Errorf("still cordoned: %s", cordoned)
 			}
 			works(t)
+		}},
+		{"status names a Node that the inventory lacks", func(t *testing.T) {
+			w.create(t, "apiVersion: v1\nkind: Node\nmetadata: {name: stranger}\n")
+			if r := w.run(t, "status", w.inventory); !strings.Contains(r.stdout, "the Node stranger is not in the inventory") {
+				t.Errorf("status: %s", r)
+			}
+			w.mustKubectl(t, "delete", "node", "stranger")
 		}},
 		{"reset", func(t *testing.T) {
 			w.mustRun(t, "reset", w.inventory, "-packages", "-confirm", "solo")

@@ -2,16 +2,21 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"fmt"
+	"os"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/cmd/internal/pipeline"
+	"github.com/kinstall/kinstall/cmd/internal/support"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/status"
+	"github.com/kinstall/kinstall/provision/localfile"
 )
 
 // watchInterval is the pause between refreshes of status -watch.
@@ -40,6 +45,7 @@ not run, and 4 if a host can't be reached.`,
 			&cli.BoolFlag{Name: "watch", Usage: "refresh every 5 seconds until you press Ctrl-C"},
 			&cli.BoolFlag{Name: "json", Usage: "print the status as JSON (docs/status.schema.json); with -watch, print one object per line"},
 			&cli.BoolFlag{Name: "prometheus", Usage: "print the status in Prometheus' text format"},
+			&cli.StringFlag{Name: "support-bundle", Usage: "also write an archive for a bug report to a new `FILE`", TakesFile: true},
 			noColorFlag(),
 			parallelismFlag(), observeTimeoutFlag(),
 		}, becomeFlags(), secretFlags(), inventoryFlags()),
@@ -53,8 +59,8 @@ func (a *app) runStatus(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.Bool("prometheus") && (c.Bool("json") || c.Bool("watch")) {
-		return exit.Usage("", "kinstall status: -prometheus can't be used with -json or -watch")
+	if err := checkStatusFlags(c); err != nil {
+		return err
 	}
 	r.adapt = func(_ *pipeline.Prepared, p *plan.Plan) (*plan.Plan, error) { return p.Ask(status.Queries()...), nil }
 	s, err := a.survey(c, r, "")
@@ -71,7 +77,7 @@ func (a *app) runStatus(c *cli.Context) error {
 			return err
 		}
 		if !c.Bool("watch") {
-			return statusCode(doc)
+			return cmp.Or(a.saveSupportBundle(c, s, doc), statusCode(doc))
 		}
 		select {
 		case <-a.After(watchInterval):
@@ -82,6 +88,35 @@ func (a *app) runStatus(c *cli.Context) error {
 			return err
 		}
 	}
+}
+
+func checkStatusFlags(c *cli.Context) error {
+	bundle := c.String("support-bundle")
+	switch _, missing := os.Lstat(bundle); {
+	case c.Bool("prometheus") && (c.Bool("json") || c.Bool("watch")):
+		return exit.Usage("", "kinstall status: -prometheus can't be used with -json or -watch")
+	case c.IsSet("support-bundle") && (bundle == "" || c.Bool("watch")):
+		return exit.Usage("", "kinstall status: -support-bundle requires a file name, and can't be used with -watch")
+	case missing == nil:
+		return exit.Usage("choose another file name", "kinstall status: %s exists, so it was not overwritten", bundle)
+	}
+	return nil
+}
+
+func (a *app) saveSupportBundle(c *cli.Context, s *survey, doc status.Document) error {
+	path := c.String("support-bundle")
+	if path == "" {
+		return nil
+	}
+	bundle, err := support.Collect(c.Context, versionText(), s.Delta, doc, s.Fleet.Observe)
+	if err == nil {
+		err = localfile.ReplaceBy(path, 0o600, bundle.Write)
+	}
+	if err != nil {
+		return fmt.Errorf("the support bundle was not saved: %w", err)
+	}
+	a.printNotice("Saved as " + path + ". It has names, addresses and logs of your hosts, so review it before you share it.")
+	return nil
 }
 
 func statusCode(doc status.Document) error {

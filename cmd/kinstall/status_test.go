@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"os"
+	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
@@ -66,5 +68,34 @@ func TestStatusWatches(t *testing.T) {
 	observe, look := "observe shaolin,wudang,emei,huashan", "look at 5"
 	if diff := cmp.Diff([]string{observe, look, observe, look, observe, look, "close"}, th.fleet.calls); diff != "" {
 		t.Errorf("calls (-want +got):\n%s", diff)
+	}
+}
+
+func TestSupportBundle(t *testing.T) {
+	const password = "correct-horse-battery"
+	th := newTestHarness(t)
+	write(t, "lab.hcl", labInventory+"\nscheduler {\n  env = { HTTPS_PROXY = \"http://user:"+password+"@proxy.example.com\" }\n}\n")
+	healthyCluster(th)
+	observe := th.fleet.observe
+	th.fleet.observe = func(ctx context.Context) error {
+		th.fleet.observed.Facts("huashan").Put(fact.Key{Kind: fact.KindCondition, Name: "kinstall.service.log"}, []string{"can't pull", "from https://user:" + password + "@registry.example.com"})
+		return observe(ctx)
+	}
+	if code := th.run("status", "lab.hcl", "-support-bundle", "support.tgz"); code != 0 {
+		t.Fatalf("exit code %d: %s", code, th.err.String())
+	}
+	if out, err := exec.Command("tar", "-xzf", "support.tgz").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	for name, want := range map[string]string{
+		"version.txt": "Kubernetes", "status.json": `"well": true`, "plan.json": "shaolin", "inventory.json": "HTTPS_PROXY", "logs/huashan/kinstall.service.log": "can't pull",
+	} {
+		content, err := os.ReadFile("kinstall-support/" + name)
+		if err != nil || !strings.Contains(string(content), want) || strings.Contains(string(content), password) {
+			t.Errorf("%s must have %q and no password: %v\n%.2000s", name, want, err, content)
+		}
+	}
+	if code := th.run("status", "lab.hcl", "-support-bundle", "lab.hcl"); code == 0 || !strings.Contains(th.err.String(), "not overwritten") {
+		t.Errorf("an existing file: exit code %d: %s", code, th.err.String())
 	}
 }

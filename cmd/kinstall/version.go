@@ -17,11 +17,13 @@ func (a *app) versionCommand() *cli.Command {
 		Usage:       "print the version and the supported Kubernetes versions",
 		Description: "Print the version of kinstall and the Kubernetes versions that it supports.",
 		UsageText:   "  kinstall version",
-		Action: func(*cli.Context) error {
-			return a.print(fmt.Sprintf("kinstall %s (%s, %s/%s)\nKubernetes %s\n", buildVersion(), runtime.Version(), runtime.GOOS, runtime.GOARCH,
-				strings.Join(inventory.SupportedMinors(), ", ")))
-		},
+		Action:      func(*cli.Context) error { return a.print(versionText()) },
 	}
+}
+
+func versionText() string {
+	return fmt.Sprintf("kinstall %s (%s, %s/%s)\nKubernetes %s\n", buildVersion(), runtime.Version(), runtime.GOOS, runtime.GOARCH,
+		strings.Join(inventory.SupportedMinors(), ", "))
 }
 
 // buildVersion returns the version set by the linker. It falls back to the module version from `go
