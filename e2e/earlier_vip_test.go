@@ -32,6 +32,8 @@ func TestEarlierVersionsVirtualIP(t *testing.T) {
 		if got := w.ssh(t, host, state); got != want {
 			t.Errorf("%s has\n%s\nbefore the apply:\n%s", host, got, want)
 		}
+	}
+	for host := range before { // a restart moves the virtual IP
 		w.ssh(t, host, "test ! -e /etc/kubernetes/pki/ca.crt && rm /run/keepalived-kinstall.conf && systemctl restart haproxy keepalived")
 	}
 	w.settles(t, time.Minute, "after a restart")
