@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
@@ -56,6 +57,19 @@ func TestUpgradeInterruptedAndUndone(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A downgrade was killed while a kubelet restarted its static pods. They run again before their own
+// updates, so these must wait for the other members, and must drain the API server.
+func TestResumedDowngradeExpectsStaticPodsBack(t *testing.T) {
+	w, p := living(t, loadDraft(t, upgradable(36, 3))), compileWith(t, loadDraft(t, upgradable(35, 4)), modelCA())
+	observed := w.observe(p)
+	observed.Facts("master-0").Put(fact.Key{Kind: fact.KindStaticPod, Name: layout.APIServerPod}, fact.Pod{})
+	turns := p.Diff(observed).Turns
+	i := slices.IndexFunc(turns, func(turn Turn) bool { return turn.Step == NewStepID("master-0", layout.PodID(layout.APIServerPod)) })
+	if i < 0 || turns[i].Down {
+		t.Errorf("the API server has no rolling update, or counts as down: %d in %+v", i, turns)
+	}
 }
 
 func TestDowngradeIsRefused(t *testing.T) {

@@ -1,9 +1,12 @@
 package plan
 
 import (
+	"bytes"
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/upgrade"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // An apply was killed after it took an API server out of a load balancer. The next apply must
@@ -54,5 +57,39 @@ func TestChangeResumesWithDrainedServer(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A downgrade was killed while the first API server restarted. The load balancer must not add that
+// server back before it has passed its health check.
+func TestDowngradeResumesWithDrainedServer(t *testing.T) {
+	inv := loadDraft(t, upgradable(35, 4))
+	w, p := living(t, inv), compileWith(t, inv, modelCA())
+	server := NewStepID("master-0", layout.PodID(layout.APIServerPod))
+	var balancer StepID
+	for _, s := range p.Steps {
+		switch pod, _ := s.Resource.(resource.StaticPod); {
+		case s.ID() == server:
+			drain := s.Rollout.Drains[0]
+			w.write(drain.Host, drain.File.Path, drain.Without, drain.File.Own())
+			balancer = NewStepID(drain.Host, layout.UnitID(drain.Unit))
+		case pod.Name == layout.APIServerPod:
+			w.write(s.Host, pod.Path, bytes.ReplaceAll(w.host(s.Host).files[pod.Path].Content, []byte("v1.35.4"), []byte("v1.36.3")), pod.Own())
+		}
+	}
+	observed := w.observe(p)
+	observed.Facts("master-0").Host.State.Resources[string(layout.PodID(layout.APIServerPod))].Unproven = true
+	delta := p.Diff(observed)
+	nodes, at := delta.Graph(), map[StepID]int{}
+	for i, n := range nodes {
+		for _, item := range n.Items {
+			at[item.Step.ID()] = i
+		}
+	}
+	if !upgrade.IsDowngrade(delta.Upgrade) || len(cycle(nodes)) > 0 {
+		t.Fatalf("upgrade = %v, cycle = %v", delta.Upgrade, cycle(nodes))
+	}
+	if !reaches(nodes, at[balancer], at[server]) {
+		t.Errorf("%s does not wait for %s", balancer, server)
 	}
 }

@@ -59,3 +59,11 @@ func (u updates) adjustKubeletRollouts() {
 		item.Step.Rollout = &rollout
 	}
 }
+
+// startedByKubelet reports whether a step is a static pod that the update of its kubelet starts
+// first. That is the order of a downgrade, and an interrupted one may have left the pod stopped.
+func (u updates) startedByKubelet(s model.Step, items map[model.StepID]*model.Item) bool {
+	kubelet := items[model.NewStepID(s.Host, layout.UnitID(layout.KubeletUnit))]
+	return upgrade.IsDowngrade(u.Upgrade) && s.Resource.ID().Kind() == resource.KindStaticPod &&
+		kubelet != nil && kubelet.Change.Changes() && model.WasHealthy(s.Resource, u.Observed.Facts(s.Host))
+}

@@ -119,7 +119,7 @@ func (u updates) findTurns() []Turn {
 		}
 		step, change := *u.Items[i].Step, u.Items[i].Change
 		facts := u.Observed.Facts(step.Host)
-		up := model.IsRunning(step.Resource, facts) && !ended.servedBy(&step)
+		up := (model.IsRunning(step.Resource, facts) || u.startedByKubelet(step, items)) && !ended.servedBy(&step)
 		if !model.NeedsRollingUpdate(step, facts, up, living[step.Rollout.Group]) {
 			continue
 		}
