@@ -1,8 +1,11 @@
 package e2e
 
 import (
+	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -138,6 +141,36 @@ func TestCommands(t *testing.T) {
 				t.Errorf("still cordoned: %s", cordoned)
 			}
 			works(t)
+		}},
+		{"the hosts renew certificates that expired while they were off", func(t *testing.T) {
+			// A worker's client certificate is the credential for its other renewals.
+			const client = "/var/lib/kubelet/pki/kubelet-client-current.pem"
+			w.ssh(t, "songshan", "cp "+client+" /root/client.pem")
+			w.bootWithExpiredCertificates(t, hosts...)
+			w.ssh(t, "songshan", "cat /root/client.pem >"+client+" && rm /root/client.pem")
+			// Don't wait for the timers: the worker requests, the other node signs, and the worker installs.
+			eventually(t, 3*time.Minute, "the worker has a valid serving certificate", func() string {
+				onEachHost(t, "systemctl start kinstall-renewal || true")
+				if r := w.kubectl(t, "get", "--raw", "/api/v1/nodes/songshan/proxy/healthz"); r.stdout != "ok" {
+					return r.String()
+				}
+				return ""
+			})
+			works(t)
+		}},
+		{"the hosts publish metrics", func(t *testing.T) {
+			metrics := w.ssh(t, "taishan", "touch /run/reboot-required; systemctl start kinstall-renewal kinstall-metrics; rm /run/reboot-required; cat /run/kinstall-metrics/kinstall.prom")
+			for _, want := range []string{`{path="/etc/kubernetes/pki/etcd/ca.crt"} \d{10}`, `{path="/var/lib/kubelet/pki/kubelet-client-current.pem"} \d{10}`,
+				`renewal_success 1`, `snapshot_timestamp_seconds \d{10}`, `reboot_required 1`} {
+				if !regexp.MustCompile(`(?m)^kinstall_local_\w*` + want + "$").MatchString(metrics) {
+					t.Errorf("no line matches %s:\n%s", want, metrics)
+				}
+			}
+			promtool := exec.Command("promtool", "check", "metrics")
+			promtool.Stdin = strings.NewReader(metrics + "\n")
+			if out, err := promtool.CombinedOutput(); err != nil && !errors.Is(err, exec.ErrNotFound) {
+				t.Errorf("promtool: %v\n%s", err, out)
+			}
 		}},
 		{"status names a Node that the inventory lacks", func(t *testing.T) {
 			w.create(t, "apiVersion: v1\nkind: Node\nmetadata: {name: stranger}\n")

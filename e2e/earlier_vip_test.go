@@ -24,10 +24,11 @@ func TestEarlierVersionsVirtualIP(t *testing.T) {
 
 	w.kinstall = today
 	api := w.poll(t, "the API at the virtual IP", "10.88.0.40:8443", "/readyz")
-	w.apply(t)
+	w.apply(t, "-limit", "wudang,emei")
 	if seen := api(); len(seen.Lost) > 0 {
 		t.Errorf("lost: %v", seen.Lost)
 	}
+	w.apply(t) // restarts the only etcd member, which pauses the API
 	for host, want := range before {
 		if got := w.ssh(t, host, state); got != want {
 			t.Errorf("%s has\n%s\nbefore the apply:\n%s", host, got, want)

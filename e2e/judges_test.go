@@ -112,6 +112,8 @@ func unjudged() map[string]string {
 		"/var/lib/kubelet/config.json":                            "the kubelet reads it when it pulls: TestRegistries",
 		"/etc/flannel/net-conf.json":                              "flannel reads it when it has an API server: TestNetworks",
 		"/etc/modules-load.d/kinstall.conf":                       "names alone, which kernels have or have not",
+		"/etc/kubernetes/renewal/certificates":                    "renew.sh reads it: TestOperationsRenewal",
+		"/etc/kubernetes/renewal/nodes":                           "renew.sh reads it: TestOperationsRenewal",
 		"/etc/kinstall/hosts":                                     "a copy of what /etc/hosts has",
 		"/etc/systemd/networkd.conf.d/kinstall.conf":              "systemd-networkd reads it when it starts: TestStateStays",
 		"/etc/systemd/network/05-kinstall.network":                "systemd-networkd reads it when it starts: TestStateStays",
@@ -194,7 +196,8 @@ func askKubelet(files map[string]string) string {
 // configuration.
 func askEtcd(files map[string]string) string {
 	return `set -ae
-mkdir -p /run/credentials/etcd.service
+mkdir -p /run/credentials/etcd.service /run/kinstall-etcd
+cp /etc/kubernetes/pki/etcd/server.crt /etc/kubernetes/pki/etcd/peer.crt /run/kinstall-etcd
 cp /etc/kubernetes/pki/etcd/server.key /etc/kubernetes/pki/etcd/peer.key /run/credentials/etcd.service
 . /etc/etcd/etcd.env
 . /etc/etcd/bootstrap.env

@@ -160,7 +160,8 @@ func proveNetwork(t *testing.T, network networkCase) {
 	w.write(t, three)
 	touched := map[string][]string{}
 	for _, line := range changed(w.run(t, "plan", "-verbose", w.inventory).stdout) {
-		if host, change, _ := strings.Cut(line, " "); subnets[host] != "" && !strings.Contains(change, " pki-copy ") { // ignore pki-copy, which changes because it contains the lock file
+		// With any network, the control-plane node's copy of the lock file and its list of nodes change.
+		if host, change, _ := strings.Cut(line, " "); subnets[host] != "" && !strings.Contains(change, " pki-copy ") && !strings.HasSuffix(change, "/renewal/nodes") {
 			touched[host] = append(touched[host], change)
 		}
 	}

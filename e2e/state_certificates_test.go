@@ -112,13 +112,25 @@ func TestStateCertificatesEnded(t *testing.T) {
 	w := newWorld(t, "e2e-ended", kubernetes("hosts")...)
 	s := &hostsStory{world: w, blocks: map[string]string{}}
 	s.remove(t, "hengshan")
+	w.edit(t, "endpoint = ", "cert_auto_renew = false\n  endpoint = ")
 	w.apply(t)
 	w.create(t, staysWorkload)
 
+	w.bootWithExpiredCertificates(t, "shaolin", "wudang", "emei", "huashan")
+	t.Logf("renewed in %s", w.apply(t).elapsed.Round(100*time.Millisecond))
+	eventually(t, 2*time.Minute, "pods on all nodes answer", func() string {
+		return w.missingFor(t, map[string]string{"shaolin": "10.88.0.11", "huashan": "10.88.0.14"})
+	})
+	w.unchanged(t)
+}
+
+// bootWithExpiredCertificates replaces the certificates of machines with expired ones, cuts the
+// power, and boots the machines again.
+func (w *world) bootWithExpiredCertificates(t *testing.T, hosts ...string) {
+	t.Helper()
 	years := newYearsLater(t, filepath.Join(w.dir, "pki"))
-	hosts := []string{"shaolin", "wudang", "emei", "huashan"}
 	for _, host := range hosts {
-		files := w.ssh(t, host, "systemctl stop kubelet; grep -rlE 'BEGIN CERTIFICATE|client-certificate-data' /etc/etcd /etc/kubernetes /etc/kinstall /var/lib/kubelet/pki 2>/dev/null; true")
+		files := w.ssh(t, host, "systemctl stop kubelet 'kinstall-renewal.*'; grep -rlE 'BEGIN CERTIFICATE|client-certificate-data' /etc/etcd /etc/kubernetes /etc/kinstall /var/lib/kubelet/pki 2>/dev/null; true")
 		for path := range strings.Lines(files) {
 			path = strings.TrimSpace(path)
 			before := []byte(strings.TrimSuffix(w.ssh(t, host, "cat "+path+" && echo end"), "end"))
@@ -138,10 +150,4 @@ func TestStateCertificatesEnded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-
-	t.Logf("renewed in %s", w.apply(t).elapsed.Round(100*time.Millisecond))
-	eventually(t, 2*time.Minute, "pods on all nodes answer", func() string {
-		return w.missingFor(t, map[string]string{"shaolin": "10.88.0.11", "huashan": "10.88.0.14"})
-	})
-	w.unchanged(t)
 }

@@ -421,3 +421,12 @@ func LacksData(inv *inventory.Inventory, facts fact.Set) bool { return etcd.Lack
 
 // PodPeer returns the address that the network check pod on a host must be able to reach, or "".
 func PodPeer(cluster fact.Set, host string) string { return health.PodPeer(cluster, host) }
+
+// RenewalService is the systemd unit that renews a host's certificates.
+const RenewalService = layout.RenewalService
+
+// RenewsCertificates reports whether a host has the timer of RenewalService.
+func RenewsCertificates(host fact.Set) bool {
+	_, has := host.Host.State.Record(string(layout.UnitID(layout.RenewalTimer)))
+	return has
+}

@@ -81,6 +81,9 @@ func TestIntermediateCAs(t *testing.T) {
 		layout.CAFile: resource.PartBundle, layout.ClientCAFile: resource.PartCertificate, layout.CAKeyFile: resource.PartPrivateKey, layout.FrontProxyCAFile: resource.PartCertificate,
 		layout.SaKeyFile: resource.PartPrivateKey, layout.SaPublicFile: resource.PartPublicKey, layout.EtcdCAFile: resource.PartCertificate,
 	}
+	for _, ca := range []string{"/etcd-ca", "/front-proxy-ca"} {
+		want[layout.RenewalDirectory+ca+".crt"], want[layout.RenewalDirectory+ca+".key"] = resource.PartOwn, resource.PartPrivateKey
+	}
 	if diff := cmp.Diff(want, parts); diff != "" {
 		t.Errorf("parts on hosts (-want +got):\n%s", diff)
 	}

@@ -467,7 +467,7 @@ func TestPrivateKeysReachOnlyHostsThatNeedThem(t *testing.T) {
 				continue
 			}
 			host, _ := p.Inventory.Host(s.Host)
-			if !host.Has(inventory.RoleMaster) || (f.Authority != AuthorityKubernetes && f.Authority != AuthorityServiceAccount) {
+			if !host.Has(inventory.RoleMaster) && (!host.Has(inventory.RoleEtcd) || f.Authority != AuthorityEtcd) {
 				t.Errorf("%s: %s gets the private key of %s", name, s.Host, f.Authority)
 			}
 			if f.Own().Mode != 0o600 {

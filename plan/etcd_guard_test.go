@@ -8,6 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/etcd"
 	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -193,5 +194,37 @@ func TestEtcdDataIsProtected(t *testing.T) {
 			c.crash(tt.log, tt.hosts...)
 			containsInOrder(t, c.diff(p).byStep()[NewStepID("master-0", EtcdUnit)].Change.Hint, tt.want...)
 		})
+	}
+}
+
+func TestDefragmentation(t *testing.T) {
+	a := newTestCA(t)
+	const step = "emei/command:etcd/defragment"
+	for _, c := range []struct {
+		name          string
+		change        func(*fact.EtcdMembers)
+		planned, full bool
+	}{
+		{"little is unused", func(e *fact.EtcdMembers) { e.Members[1].Size = 400 << 20 }, false, false},
+		{"a fifth of the quota is unused", func(e *fact.EtcdMembers) { e.Members[1].Size = 420 << 20 }, true, false},
+		{"a member is down", func(e *fact.EtcdMembers) { e.Members[1].Size, e.Members[2].Healthy = 2<<30, false }, false, false},
+		{"fragmentation has caused the alarm", func(e *fact.EtcdMembers) { e.Members[1].Size, e.Full = 2<<30, true }, true, false},
+		{"data has caused the alarm", func(e *fact.EtcdMembers) { e.Members[1].Size, e.Members[1].InUse, e.Full = 2<<30, 2<<30, true }, false, true},
+	} {
+		p := labWith(t, a, func(inv *inventory.Inventory) { inv.Etcd.Args = map[string]string{"snapshot-count": "5"} })
+		observed := becomes(t, a, labWith(t, a), p)
+		members, _ := observed.Cluster.EtcdMembers()
+		slices.SortFunc(members.Members, func(a, b fact.EtcdMember) int { return strings.Compare(a.Name, b.Name) })
+		c.change(&members)
+		observed.Cluster.Put(fact.EtcdMembersKey, members)
+		d := p.Diff(observed)
+		order, after := ordered(t, d), map[StepID][]StepID{}
+		for _, item := range d.Items {
+			after[item.Step.ID()] = item.Step.After
+		}
+		full := slices.ContainsFunc(d.Problems, func(p Problem) bool { return p.Code == "etcd-full" })
+		if slices.Contains(order, step) != c.planned || full != c.full || awaited(after, "wudang/unit:etcd.service")[step] != c.planned {
+			t.Errorf("%s: steps %v, problems %v", c.name, order, d.Problems)
+		}
 	}
 }

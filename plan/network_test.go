@@ -102,7 +102,7 @@ func TestNetworksAndNewHosts(t *testing.T) {
 		for _, host := range []string{"shaolin", "huashan"} {
 			was := only(before, host, nil)
 			for id, s := range only(after, host, nil) {
-				if r := s.Resource.ID(); r.Kind() != "block" && r.Kind() != "firewalld" && r.Name() != layout.NamesFile && !cmp.Equal(was[id].Resource, s.Resource) {
+				if r := s.Resource.ID(); r.Kind() != "block" && r.Kind() != "firewalld" && r.Name() != layout.NamesFile && r.Name() != layout.RenewalDirectory+"/nodes" && !cmp.Equal(was[id].Resource, s.Resource) {
 					changed = true
 					if untouched {
 						t.Errorf("%s: %s changes", name, id)

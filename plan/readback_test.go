@@ -344,6 +344,8 @@ func parse(path string, content []byte) error {
 			Host   map[string]map[string]any `toml:"host"`
 		}
 		return toml.NewDecoder(bytes.NewReader(content)).DisallowUnknownFields().Decode(&into)
+	case strings.HasPrefix(path, layout.RenewalDirectory):
+		return lines(content, `^[\w./-]+ [\w.-]+ [a-z-]+ (/O=[\w:]+)?/CN=[\w:.-]+ [a-zA-Z,]+ (-|(,?(DNS|IP):[\w*.:-]+)+)$`)
 	case path == layout.NamesFile:
 		return lines(content, `^[0-9a-f.:]+ [^ ]+$`)
 	case strings.HasPrefix(path, "/etc/systemd/network"), strings.HasPrefix(path, "/etc/systemd/logind"), strings.HasPrefix(path, "/etc/NetworkManager/"), strings.HasSuffix(path, ".timer"), strings.HasSuffix(path, ".socket"):
@@ -421,7 +423,7 @@ func lines(content []byte, form string) error {
 func parseUnit(content []byte) error {
 	sections := map[string]map[string]bool{
 		"Unit": {"Description": true, "Documentation": true, "After": true, "Wants": true, "Before": true, "StartLimitIntervalSec": true, "Requires": true, "PartOf": true},
-		"Service": {"Type": true, "ExecStart": true, "ExecStartPre": true, "ExecReload": true, "RuntimeDirectory": true, "Delegate": true, "KillMode": true, "Restart": true, "RestartSec": true, "TasksMax": true, "TimeoutStartSec": true, "Nice": true, "IOSchedulingClass": true, "EnvironmentFile": true, "NoNewPrivileges": true, "ProtectSystem": true, "RemainAfterExit": true, "SuccessExitStatus": true,
+		"Service": {"Type": true, "ExecStart": true, "ExecStartPre": true, "ExecStopPost": true, "Environment": true, "ExecReload": true, "RuntimeDirectory": true, "Delegate": true, "KillMode": true, "Restart": true, "RestartSec": true, "TasksMax": true, "TimeoutStartSec": true, "Nice": true, "IOSchedulingClass": true, "EnvironmentFile": true, "NoNewPrivileges": true, "ProtectSystem": true, "RemainAfterExit": true, "SuccessExitStatus": true,
 			"User": true, "Group": true, "LoadCredential": true, "SyslogIdentifier": true, "SyslogLevel": true, "LogLevelMax": true, "OOMScoreAdjust": true},
 		"Install": {"WantedBy": true},
 	}

@@ -1,34 +1,91 @@
 package plan
 
 import (
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"pgregory.net/rapid"
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// An etcd member can't restart while another member is down, so its certificates can't be renewed.
-func TestPostponedRenewalNamesTheOutage(t *testing.T) {
-	for down, postponed := range map[string]bool{"master-1": true, "worker-0": false} {
-		t.Run(down, func(t *testing.T) {
-			story(t, func(rt *rapid.T) {
-				w, d := simulatedCluster(t, rt)
-				p := compileWith(t, loadDraft(t, d), modelCA()).SkipUnreachable()
-				w.powerCut(down)
-				if f := p.Diff(w.observe(p)).PostponedRenewal(); f != nil {
-					rt.Fatalf("no certificate is due, but: %s", f.Summary)
-				}
-				expiry := benchTime.Add(p.Inventory.Cluster.CertValidity)
-				w.clock = expiry.Add(-10 * 24 * time.Hour)
-				f := p.Diff(w.observe(p)).PostponedRenewal()
-				if (f != nil) != postponed {
-					rt.Fatalf("finding = %v, want one: %t", f, postponed)
-				}
-				if postponed && (!strings.Contains(f.Summary, expiry.UTC().Format("2006-01-02 15:04 UTC")) || !strings.Contains(f.Hint, "-forget master-1")) {
-					rt.Errorf("the finding lacks the time of the outage, or the way out: %+v", f)
-				}
-			})
-		})
+// resign replaces a certificate on a host with a changed copy from the same CA.
+func (a testCA) resign(t *testing.T, facts fact.Set, path string, change func(*x509.Certificate)) {
+	t.Helper()
+	file, _ := facts.File(path)
+	cert, err := resource.ParseCertificate(file.Content)
+	if err != nil {
+		t.Fatal(err)
+	}
+	change(cert)
+	der, err := x509.CreateCertificate(rand.Reader, cert, a.certificate, cert.PublicKey, a.key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	file.Content = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+	file.SHA256, file.MTime = resource.SHA256(file.Content), facts.Host.Time
+	facts.Put(fact.Key{Kind: fact.KindFile, Name: path}, file)
+}
+
+// changesOnHosts lists the steps that a delta changes, except those of the API and the workstation.
+func changesOnHosts(d *Delta) (ids []string) {
+	for _, item := range d.Items {
+		if item.Change.Changes() && item.Step.Host != Cluster && item.Step.Host != Operator {
+			ids = append(ids, string(item.Step.ID()))
+		}
+	}
+	return slices.Sorted(slices.Values(ids))
+}
+
+func TestRenewedCertificatesAreNoDrift(t *testing.T) {
+	a := newTestCA(t)
+	p := labWith(t, a)
+	observed := becomes(t, a, p, p)
+	before := changesOnHosts(p.Diff(observed))
+	for _, s := range p.Steps {
+		facts := observed.Hosts[s.Host].Facts
+		switch r := s.Resource.(type) {
+		case resource.Certificate:
+			a.resign(t, facts, r.Path, func(c *x509.Certificate) { c.NotAfter = c.NotAfter.Add(time.Hour) })
+		case resource.Unit: // the host has rebooted since the apply, but before the renewal
+			facts.Host.State.Resources[string(r.ID())].Started = "first"
+			facts.Put(fact.Key{Kind: fact.KindUnit, Name: r.Name}, fact.Unit{LoadState: "loaded", ActiveState: "active", UnitFileState: "enabled", Started: "second", StartedTime: benchTime.Add(-time.Hour)})
+		}
+	}
+	if diff := cmp.Diff(before, changesOnHosts(p.Diff(observed))); diff != "" {
+		t.Errorf("changes (-before +after the renewal):\n%s", diff)
+	}
+
+	other := newTestCA(t).key.Public()
+	a.resign(t, observed.Hosts["huashan"].Facts, layout.KubeProxyCert, func(c *x509.Certificate) { c.PublicKey = other })
+	if got := changesOnHosts(p.Diff(observed)); !slices.Contains(got, "huashan/cert:"+layout.KubeProxyCert) {
+		t.Errorf("a certificate for another key is not replaced: %v", got)
+	}
+}
+
+func TestRenewalKeepsCAKeysOffWorkers(t *testing.T) {
+	keys := func(edit func(*inventory.Inventory)) (got []string) {
+		for _, s := range labWith(t, newTestCA(t), edit).Steps {
+			if f, ok := s.Resource.(resource.AuthorityFile); ok && f.Secret() && f.Authority != layout.AuthorityServiceAccount && slices.Contains([]string{"shaolin", "huashan"}, s.Host) {
+				got = append(got, s.Host+" "+f.Authority)
+			}
+		}
+		return slices.Sorted(slices.Values(got))
+	}
+	for want, edit := range map[string]func(*inventory.Inventory){
+		"shaolin etcd, shaolin front-proxy, shaolin kubernetes": func(*inventory.Inventory) {},
+		"shaolin kubernetes": func(inv *inventory.Inventory) { inv.Cluster.CertAutoRenew = false },
+	} {
+		if got := strings.Join(keys(edit), ", "); got != want {
+			t.Errorf("the CA keys are %q, want %q", got, want)
+		}
 	}
 }

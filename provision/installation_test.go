@@ -30,7 +30,7 @@ import (
 // while a batch is running, the steps that waited for the check need another script.
 const (
 	mostScripts   = 22
-	mostProcesses = 745
+	mostProcesses = 820
 )
 
 var traces = flag.String("traces", "", "a directory for what strace says of the processes of each script")

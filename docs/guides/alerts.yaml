@@ -1,4 +1,5 @@
-# Prometheus alert rules for the output of `kinstall status -prometheus`. See status.md.
+# Prometheus alert rules. See status.md. The first group needs the output of
+# `kinstall status -prometheus`, and the second the metrics that the hosts write.
 groups:
   - name: kinstall
     rules:
@@ -31,3 +32,33 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "kinstall status has stopped reporting. Check its scheduled job."
+  - name: kinstall-hosts
+    rules:
+      - alert: KinstallHostCertificateExpires
+        expr: kinstall_local_certificate_expiry_timestamp_seconds - time() < 21 * 86400
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.path }} on {{ $labels.instance }} expires within 21 days. Run kinstall status."
+      - alert: KinstallHostRenewalFails
+        expr: kinstall_local_renewal_success == 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} can't renew its certificates. Run journalctl -u kinstall-renewal."
+      # Only the leader takes snapshots, so the newest one of all members counts.
+      - alert: KinstallSnapshotOld
+        expr: time() - max without (instance) (kinstall_local_snapshot_timestamp_seconds) > 2 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The newest snapshot of etcd is older than two days. Run kinstall status."
+      - alert: KinstallHostRebootRequired
+        expr: kinstall_local_reboot_required == 1
+        for: 1d
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} needs a reboot. Run kinstall reboot -if-required."
+      - alert: KinstallHostMetricsOld
+        expr: time() - kinstall_local_timestamp_seconds > 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} no longer updates its metrics. Run systemctl status kinstall-metrics."

@@ -1,8 +1,7 @@
 if read -r line <"$1"; then echo "record $line"; fi
 if [ -e "$2" ]; then echo "required $2 exists"; exit; fi
 running=$(uname -r)
-start_of "$(cat /proc/1/stat)"
-unset IFS
+ticks=$(sed 's/.*) //' /proc/1/stat | cut -d ' ' -f 20) # when systemd started
 booted=$(($(sed -n 's/^btime //p' /proc/stat) + ticks / 100))
 for file in "$3"/vmlinuz-[0-9]*; do
 	kernel=${file##*/vmlinuz-}
@@ -12,9 +11,9 @@ for file in "$3"/vmlinuz-[0-9]*; do
 		exit
 	fi
 done
-if has needs-restarting; then
+if command -v needs-restarting >/dev/null; then
 	said=$(timeout 60 needs-restarting -r 2>&1) && exit
-elif has dnf; then
+elif command -v dnf >/dev/null; then
 	said=$(timeout 60 dnf -C '--disablerepo=*' needs-restarting -r 2>&1) && exit
 else
 	exit

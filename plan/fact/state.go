@@ -68,7 +68,8 @@ type Record struct {
 	// The meaning of Content depends on the resource. For a container image, it is the Image.Digest
 	// that the runtime reported right after the import, or "" if that is unknown. For a Helm
 	// release, it is the release's fingerprint. For a Job that deletes itself, it is the digest of
-	// the Job's manifest. For an add-on, it is the stage of its handover.
+	// the Job's manifest. For an add-on, it is the stage of its handover. For a certificate, it is
+	// the digest of the public key.
 	Content string `json:"content,omitempty"`
 	// Inputs is set for units and static pods. An input is a resource that the service reads, such
 	// as a configuration file. The map holds each input's digest at the service's last successful

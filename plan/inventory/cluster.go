@@ -37,6 +37,8 @@ type Cluster struct {
 	CertValidity    time.Duration
 	CertRenewBefore time.Duration
 	CAValidity      time.Duration
+	// CertAutoRenew is true by default. See Inventory.RenewsOnHosts.
+	CertAutoRenew bool
 	// Hardening selects which security rules of package hardening apply: HardeningCIS (the default)
 	// or HardeningBaseline.
 	Hardening string
@@ -100,10 +102,12 @@ func clusterBlock() *schema.Block {
 			{Name: "cert_sans", Kind: schema.List("names and addresses", schema.CertName, false),
 				Doc:     "Additional subject alternative names (SANs) for every API server certificate.",
 				Example: `["api.example.com", "203.0.113.7"]`},
-			{Name: "cert_validity", Kind: schema.Duration(time.Hour), Fallback: `"8760h"`,
-				Doc: "Lifetime of certificates, at least one hour."},
+			{Name: "cert_validity", Kind: schema.Duration(10 * time.Minute), Fallback: `"8760h"`,
+				Doc: "Lifetime of certificates, at least ten minutes."},
 			{Name: "cert_renew_before", Kind: schema.Duration(time.Minute), Fallback: `"720h"`,
 				Doc: "Apply renews a certificate that has less than this time left before it expires."},
+			{Name: "cert_auto_renew", Kind: schema.Boolean(), Fallback: `true`,
+				Doc: "The hosts [renew their own certificates](../guides/certificates.md#automatic-renewal). It has no effect if a CA has an external signer."},
 			{Name: "ca_validity", Kind: schema.Duration(24 * time.Hour), Fallback: `"87600h"`,
 				Doc: "Lifetime of certificate authorities (CAs)."},
 			{Name: "hardening", Kind: schema.Choice(HardeningCIS, HardeningBaseline), Fallback: schema.Quoted(HardeningCIS),
@@ -120,6 +124,12 @@ func clusterBlock() *schema.Block {
 				Example: schema.Quoted(ImportedFromKubeadm)},
 		},
 	}
+}
+
+// RenewsOnHosts reports whether the hosts renew their own certificates, which needs the keys of all
+// CAs.
+func (inv *Inventory) RenewsOnHosts() bool {
+	return inv.Cluster.CertAutoRenew && len(inv.PKI.Signers) == 0
 }
 
 func (d *decoder) completeCluster(c *Cluster) {

@@ -169,7 +169,7 @@ func mutableSettings() []ChangeRule {
 	rules := func(block, names string) []ChangeRule { return noted(block, names, "") }
 	return slices.Concat(
 		noted("cluster", "pod_subnet_size pod_subnet_size_v6", "it applies to new nodes; the lock file keeps the subnets of the others"),
-		rules("cluster", "cert_validity cert_renew_before ca_validity hardening feature_gates timeout_factor"),
+		rules("cluster", "cert_validity cert_renew_before cert_auto_renew ca_validity hardening feature_gates timeout_factor"),
 		noted("cluster", "imported_from", "the plan refuses to remove it before the takeover is finalized"),
 		rules("ssh", "address user port key_file key_files agent known_hosts fingerprint become timeout"),
 		rules("ssh.bastion", "address port user key_file key_files known_hosts fingerprint"),

@@ -233,4 +233,4 @@ func readyOf(servers []status.Server) string {
 }
 
 // renewers maps status.End.RenewedBy to its display text.
-var renewers = map[string]string{"apply": "an apply", "kubelet": "its kubelet", "operator": "you"}
+var renewers = map[string]string{"apply": "an apply", "host": "its host", "kubelet": "its kubelet", "operator": "you"}

@@ -2,6 +2,7 @@ package resource
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
@@ -170,9 +171,8 @@ func (c Certificate) Diff(facts fact.Set) (Change, error) {
 		change.because(Drift, "private key missing")
 	case record.Files[c.KeyPath] != "" && record.Files[c.KeyPath] != key.SHA256:
 		change.because(Drift, "private key changed on the host")
-	case record.Files[c.Path] != "" && record.Files[c.Path] != found.SHA256:
-		// The certificate may match the specification. But it is not the last certificate that
-		// kinstall issued, so it may not match the private key.
+	case record.Files[c.Path] != "" && record.Files[c.Path] != found.SHA256 && !c.renewed(facts):
+		// The certificate may match the specification, but not the private key.
 		change.because(Drift, "certificate changed on the host")
 	case !known && len(change.Reasons) == 0:
 		change.because(Missing, "exists, but was not issued by kinstall")
@@ -182,7 +182,10 @@ func (c Certificate) Diff(facts fact.Set) (Change, error) {
 		change.Text = &Text{Name: "certificate", Before: c.describe(cert, time.DateOnly), After: c.Text()}
 		return change, nil
 	}
-	change.Record = c.KeyOwn().Record(map[string]string{c.Path: found.SHA256, c.KeyPath: key.SHA256})
+	// The record keeps the digest of the certificate as kinstall issued it, so that a renewal on the
+	// host restarts no service.
+	change.Record = c.KeyOwn().Record(map[string]string{c.Path: cmp.Or(record.Files[c.Path], found.SHA256), c.KeyPath: key.SHA256})
+	change.Record.Content = PublicKeyDigest(cert)
 	fields := c.KeyOwn().fields(key)
 	for i := range fields {
 		fields[i].Name = "key " + fields[i].Name
@@ -193,6 +196,20 @@ func (c Certificate) Diff(facts fact.Set) (Change, error) {
 		change.because(Drift, fmt.Sprintf("%s %s instead of %s", f.Name, f.Before, f.After))
 	}
 	return change, nil
+}
+
+// PublicKeyDigest identifies a certificate and its renewals on the host, which keep the key.
+func PublicKeyDigest(cert *x509.Certificate) string { return SHA256(cert.RawSubjectPublicKeyInfo) }
+
+// renewed reports whether the host has another certificate than kinstall issued, for the same key.
+func (c Certificate) renewed(facts fact.Set) bool {
+	found, _ := facts.File(c.Path)
+	record, _ := recorded(facts, c.ID())
+	if found.SHA256 == record.Files[c.Path] {
+		return false
+	}
+	cert, err := ParseCertificate(found.Content)
+	return err == nil && record.Content == PublicKeyDigest(cert)
 }
 
 // Ended reports whether the certificate on the host has expired, by the host's clock.
@@ -250,7 +267,7 @@ func (c Certificate) judge(cert *x509.Certificate, now time.Time, issuedHere boo
 	}
 	switch left := cert.NotAfter.Sub(now); {
 	case left < c.RenewBefore && withIssuer:
-	case left <= 0:
+	case left < min(0, c.RenewBefore):
 		reasons = append(reasons, Reason{Expiry, "expired " + english.Count(int(-left/(24*time.Hour)), "day") + " ago"})
 	case left < c.RenewBefore:
 		reasons = append(reasons, Reason{Expiry, "expires in " + english.Count(int(left/(24*time.Hour)), "day")})

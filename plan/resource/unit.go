@@ -236,9 +236,9 @@ func (u Unit) compareProcess(change *Change, facts fact.Set, found fact.Unit, re
 // notAsStarted checks whether a process that started at the given time may have read a wrong
 // version of one of the input's files. It returns the reason for that suspicion, or "" if all files
 // are correct and older than the process. The age of a file does not matter if another program has
-// rewritten the file with the desired settings.
+// rewritten the file with the desired settings, or if the host has renewed a certificate.
 func notAsStarted(input Input, facts fact.Set, began time.Time) (string, error) {
-	if rewritten(input, facts) {
+	if c, ok := input.(Certificate); ok && c.renewed(facts) || rewritten(input, facts) {
 		return "", nil
 	}
 	record, _ := recorded(facts, input.ID())

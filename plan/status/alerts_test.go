@@ -41,6 +41,15 @@ func TestAlerts(t *testing.T) {
 		t.Errorf("promtool check metrics: %v\n%s", err, out)
 	}
 
+	host := func(name string, value int64) string {
+		return metrics["healthy"] + fmt.Sprintf("kinstall_local_%s{instance=\"master-1\"} %d\n", name, value)
+	}
+	metrics["host: expiry"] = host("certificate_expiry_timestamp_seconds", now.Add(20*day).Unix())
+	metrics["host: renewal"], metrics["host: reboot"] = host("renewal_success", 0), host("reboot_required", 1)
+	metrics["host: stopped"] = host("timestamp_seconds", now.Add(-day).Unix())
+	metrics["host: old snapshot"] = host("snapshot_timestamp_seconds", now.Add(-3*day).Unix())
+	metrics["host: new leader"] = metrics["host: old snapshot"] + fmt.Sprintf("kinstall_local_snapshot_timestamp_seconds{instance=\"master-2\"} %d\n", now.Unix())
+
 	type object = map[string]any
 	var tests []object
 	for _, tc := range []struct{ story, after, firing string }{
@@ -52,6 +61,13 @@ func TestAlerts(t *testing.T) {
 		{"a host is down", "45m", "KinstallFinding"},
 		{"a certificate ends tomorrow", "1m", "KinstallCertificateExpires"},
 		{"idle policies", "25h", "KinstallRebootRequired KinstallStatusMissing"},
+		{"host: expiry", "1m", "KinstallHostCertificateExpires"},
+		{"host: renewal", "10m", ""},
+		{"host: renewal", "65m", "KinstallHostRenewalFails"},
+		{"host: reboot", "25h", "KinstallHostRebootRequired KinstallStatusMissing"},
+		{"host: stopped", "1m", "KinstallHostMetricsOld"},
+		{"host: old snapshot", "1m", "KinstallSnapshotOld"},
+		{"host: new leader", "1m", ""},
 	} {
 		var series, want []object
 		for line := range strings.Lines(metrics[tc.story]) {

@@ -6,12 +6,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // The values of End.RenewedBy.
 const (
 	byApply    = "apply"
+	byHost     = "host"
 	byKubelet  = "kubelet"
 	byOperator = "operator"
 )
@@ -19,7 +21,7 @@ const (
 const day = 24 * time.Hour
 
 // The method ends checks when the certificates expire. It groups them by who renews them (apply,
-// the kubelet or the user), and adds the next certificate to expire in each group to the document.
+// the host, the kubelet or the user), and adds the next certificate to expire in each group to the document.
 // It also reports certificates that are due for renewal.
 func (j *judge) ends() {
 	next := map[string]End{}
@@ -32,6 +34,9 @@ func (j *judge) ends() {
 		case resource.Certificate:
 			found, _ := facts.File(r.Path)
 			certificate, end = found.Content, End{Name: shortName(r.Path), Host: item.Step.Host, RenewedBy: byApply}
+			if item.Step.User == nil && plan.RenewsCertificates(facts) {
+				end.RenewedBy = byHost
+			}
 		case resource.RotatedCertificate:
 			found, _ := facts.Certificates(r.Wanted.Path)
 			certificate, end = found.PEM, End{Name: shortName(r.Wanted.Path), Host: item.Step.Host, RenewedBy: byKubelet}
@@ -52,7 +57,7 @@ func (j *judge) ends() {
 			due[end.RenewedBy] = append(due[end.RenewedBy], end)
 		}
 	}
-	for _, by := range []string{byApply, byKubelet, byOperator} {
+	for _, by := range []string{byApply, byHost, byKubelet, byOperator} {
 		if end, ok := next[by]; ok {
 			j.doc.Ends = append(j.doc.Ends, end)
 		}
@@ -60,14 +65,25 @@ func (j *judge) ends() {
 	slices.SortStableFunc(j.doc.Ends, func(a, b End) int { return a.Time.Compare(b.Time) })
 	apply := "`kinstall apply " + j.inventory.Path + "`"
 	renew := apply
-	if len(due[byApply]) > 0 && len(j.Unreachable) > 0 {
+	if end, ok := next[byApply]; ok {
+		j.doc.Notes = append(j.doc.Notes, fmt.Sprintf("only an apply renews %s of %s: schedule `kinstall apply %s -renewals-only -yes` once a day", end.Name, end.Host, j.inventory.Path))
+	}
+	if len(due[byApply])+len(due[byHost]) > 0 && len(j.Unreachable) > 0 {
 		renew = "`kinstall apply " + j.inventory.Path + " -skip-unreachable`"
 		if f := j.Plan.SkipUnreachable().Diff(j.Observed).PostponedRenewal(); f != nil {
 			j.find(Error, f.Code, "", f.Summary, f.Hint)
 			delete(due, byApply)
+			delete(due, byHost)
 		}
 	}
 	j.due(due[byApply], renew+" renews the certificates that are due")
+	j.due(due[byHost], "the host has not renewed the certificate; `journalctl -u "+plan.RenewalService+"` shows why, and "+renew+" renews it")
+	for _, host := range j.Plan.Hosts() {
+		facts := j.Observed.Facts(host)
+		if unit, _ := facts.Unit(plan.RenewalService); unit.ActiveState == "failed" && plan.RenewsCertificates(facts) {
+			j.find(Warning, "renewal-fails", host, "its renewal of certificates fails", "`journalctl -u "+plan.RenewalService+"` shows why")
+		}
+	}
 	j.due(due[byKubelet], "the kubelet has not renewed the certificate; `journalctl -u kubelet` shows why, and "+apply+" renews it")
 	for _, p := range j.AuthoritiesEnding() {
 		j.find(Warning, p.Code, "", p.Summary, "`kinstall plan "+j.inventory.Path+"` explains how to renew it")

@@ -74,7 +74,7 @@ func (j *judge) etcd() {
 	for _, alarm := range e.Alarms {
 		hint := ""
 		if strings.HasPrefix(alarm, "NOSPACE") {
-			hint = "the database has reached its quota and rejects writes: `kinstall plan " + j.inventory.Path + "` explains how to free space"
+			hint = "the database has reached its quota and rejects writes: `kinstall plan " + j.inventory.Path + "` shows how to free space"
 		}
 		j.find(Critical, "etcd-alarm", "", "etcd has raised the alarm "+alarm, hint)
 	}
@@ -82,7 +82,7 @@ func (j *judge) etcd() {
 	case len(e.Alarms) > 0 || e.Size*100 < e.Quota*largeDatabase:
 	case e.InUse*2 < e.Quota:
 		j.find(Warning, "etcd-fragmented", "", fmt.Sprintf("etcd's database has %s in use, but takes %s of its %s quota", Size(e.InUse), Size(e.Size), Size(e.Quota)),
-			"defragment it, on any member: `"+plan.Etcdctl(j.inventory)+" --command-timeout=5m defrag --cluster`")
+			"`kinstall apply "+j.inventory.Path+"` defragments it, if all members are healthy")
 	default:
 		j.find(Warning, "etcd-almost-full", "", fmt.Sprintf("etcd's database uses %s of its %s quota", Size(e.Size), Size(e.Quota)),
 			"raise quota-backend-bytes in the inventory's etcd { args } before etcd starts to reject writes")

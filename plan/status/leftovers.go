@@ -17,7 +17,7 @@ const staleRulesQuery = "stale-rules"
 
 // Queries returns the queries that New needs from each host, in addition to those of the plan.
 func Queries() []fact.Query {
-	return []fact.Query{fact.RebootQuery(), {Kind: fact.KindCondition, Name: staleRulesQuery, Script: staleRulesScript}}
+	return []fact.Query{fact.RebootQuery(), {Kind: fact.KindUnit, Name: plan.RenewalService}, {Kind: fact.KindCondition, Name: staleRulesQuery, Script: staleRulesScript}}
 }
 
 // staleRules reports the nodes on which kube-proxy once used the other iptables backend. The kernel

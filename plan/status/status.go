@@ -16,7 +16,7 @@ import (
 )
 
 // FormatVersion is the version of the JSON document. The rules of render.FormatVersion apply.
-const FormatVersion = "1.5"
+const FormatVersion = "1.6"
 
 // Document is the status of a cluster. Text from hosts is included without escaping.
 type Document struct {
@@ -98,7 +98,7 @@ type End struct {
 	Name string    `json:"name"`           // the certificate's file name, such as "apiserver.crt", or the name of a CA
 	Host string    `json:"host,omitempty"` // absent for a CA
 	Time time.Time `json:"time"`
-	// RenewedBy is who renews the certificate: "apply", "kubelet" or "operator" (you).
+	// RenewedBy is who renews the certificate: "apply", "host", "kubelet" or "operator" (you).
 	RenewedBy string `json:"renewed_by"`
 }
 

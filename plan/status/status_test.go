@@ -73,6 +73,10 @@ var stories = []struct {
 	{"a certificate has expired", func(w *world) {
 		w.certificate("master-1", w.apiServerCertificate("master-1"), now.Add(-day))
 	}, "error:    master-1: its certificate apiserver.crt expired on 2026-12-20", false},
+	{"a renewal fails", func(w *world) {
+		w.unit("worker-1", plan.RenewalService, fact.Unit{LoadState: "loaded", ActiveState: "failed"})
+	},
+		"warning:  worker-1: its renewal of certificates fails [renewal-fails]", false},
 	{"a CA expires soon", func(w *world) {
 		w.add(plan.Operator, resource.Authority{Name: "etcd", CommonName: "etcd", Exists: true,
 			Certificate: w.sign(&x509.Certificate{Subject: pkix.Name{CommonName: "etcd"}, IsCA: true, BasicConstraintsValid: true, NotAfter: now.Add(12 * day)})})

@@ -69,6 +69,9 @@ func newWorld(t *testing.T) *world {
 			DiskFree: map[string]int64{"/": 60 << 30, "/var/lib": 60 << 30}, DiskUsed: map[string]int{"/": 38, "/var/lib": 38},
 			State: fact.State{Cluster: inv.Cluster.Name, Resources: map[string]*fact.Record{}},
 		})}
+		if h.IsNode() {
+			w.add(h.Name, resource.Unit{Name: "kinstall-renewal.timer"})
+		}
 		if inv.Balances(h.Name) {
 			w.add(h.Name, resource.Unit{Name: "nginx.service"})
 			w.add(h.Name, resource.Unit{Name: plan.KeepalivedUnit})

@@ -94,6 +94,9 @@ func (o Ordinary) Diff(v model.View) *Delta {
 	// Repair: unchanged items of a cluster with defects become restarts or health checks.
 	d.Health = health.Check(v, items, !o.NoRestarts)
 	health.VerifyControllers(v.Plan.Inventory, items)
+	if defragment := etcd.Defragmentation(v.Plan, v.Observed); defragment != nil {
+		items = append(items, *defragment)
+	}
 
 	// Expand: one item for each object of a chart. Every upgrade checks etcd first.
 	addons := addon.Compare(v, items, d.Upgrade != nil)

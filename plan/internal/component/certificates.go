@@ -44,8 +44,8 @@ func CertificateTable() []certificateRow {
 		{layout.EtcdPeerCert, OnEtcd, etcd, "%s", "", true, true, hostNames},
 		{layout.EtcdHealthCert, OnEtcd, etcd, inventory.EtcdUserHealth, "", false, true, nil},
 		// The backup certificate uses kinstall's own etcd user. That user has the root role, which
-		// snapshots require if etcd's access control is enabled.
-		{layout.EtcdBackupCert, OnBackedUp, etcd, EtcdClient, "", false, true, nil},
+		// snapshots and defragmentation require if etcd's access control is enabled.
+		{layout.EtcdBackupCert, OnEtcd, etcd, EtcdClient, "", false, true, nil},
 		{layout.FlannelEtcdCert, OnFlannelEtcd, etcd, inventory.EtcdUserFlannel, "", false, true, nil},
 		{layout.APIServerEtcdCert, OnControlPlane, etcd, inventory.EtcdUserAPIServer, "", false, true, nil},
 		{layout.APIServerCertificate, OnControlPlane, k8s, "kube-apiserver", "", true, false, apiServerNames},

@@ -59,7 +59,7 @@ func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, store
 		block string
 		add   func(inventory.Host)
 	}{
-		{model.BlockPreparation, c.prepare}, {model.BlockPKI, c.certificates}, {model.BlockRuntime, c.runtime}, {model.BlockNetwork, c.network}, {model.BlockEtcd, c.etcd}, {model.BlockBackup, c.backup},
+		{model.BlockPreparation, c.prepare}, {model.BlockPKI, c.certificates}, {model.BlockRuntime, c.runtime}, {model.BlockNetwork, c.network}, {model.BlockEtcd, c.etcd}, {model.BlockEtcd, c.defragment}, {model.BlockBackup, c.backup},
 		{model.BlockLoadBalancer, c.loadBalancer}, {model.BlockCluster, c.controlPlane}, {model.BlockKubelet, c.kubelet}, {model.BlockKubeProxy, c.kubeProxy},
 	} {
 		c.block = component.block
@@ -68,6 +68,8 @@ func Compile(inv *inventory.Inventory, lock inventory.Lock, before []byte, store
 		}
 	}
 	c.block = model.BlockCluster
+	c.renewal()
+	c.hostMetrics()
 	c.gates()
 	c.hostRecords()
 	if inv.Kubernetes() {
@@ -342,6 +344,12 @@ func (c *Compiler) packages(host string, names ...string) []model.StepID {
 // unitFile adds a systemd unit file, rendered from the template of the same name.
 func (c *Compiler) unitFile(host, name string, data any) resource.File {
 	return c.file(host, layout.UnitDirectory+"/"+name, data)
+}
+
+// sharedUnitFile renders a unit file that is the same on all hosts. See Compiler.shared.
+func (c *Compiler) sharedUnitFile(name string, data any) resource.File {
+	path := layout.UnitDirectory + "/" + name
+	return NewFile(path, c.Templates.Render(path[1:], data))
 }
 
 // dropIn adds a drop-in for a unit. Its template is in the same directory as the units' templates.

@@ -35,11 +35,11 @@ func (c *Compiler) etcd(h inventory.Host) {
 		"listen-metrics-urls":         EtcdMetricsURLs(inv, h),
 		"client-cert-auth":            "true",
 		"trusted-ca-file":             layout.EtcdCAFile,
-		"cert-file":                   etcdCredential(layout.EtcdServerCert),
+		"cert-file":                   layout.EtcdCopies + "/" + path.Base(layout.EtcdServerCert),
 		"key-file":                    etcdCredential(layout.KeyFile(layout.EtcdServerCert)),
 		"peer-client-cert-auth":       "true",
 		"peer-trusted-ca-file":        layout.EtcdCAFile,
-		"peer-cert-file":              etcdCredential(layout.EtcdPeerCert),
+		"peer-cert-file":              layout.EtcdCopies + "/" + path.Base(layout.EtcdPeerCert),
 		"peer-key-file":               etcdCredential(layout.KeyFile(layout.EtcdPeerCert)),
 	}
 	first := c.file(h.Name, layout.BootstrapFile, BootstrapFlags(inv, c.etcdCluster(), "new"))
@@ -48,7 +48,8 @@ func (c *Compiler) etcd(h inventory.Host) {
 		c.file(h.Name, layout.EtcdConfig, map[string]any{"Flags": settings(own, etcdVersionFlags(inv.Etcd.Version), inv.Etcd.Args), "Env": settings(inv.Etcd.Env)}),
 		c.unitFile(h.Name, layout.EtcdService, map[string]any{
 			"DataDir": inv.Etcd.DataDir, "User": hardening.EtcdUser,
-			"Credentials": []string{layout.EtcdServerCert, layout.KeyFile(layout.EtcdServerCert), layout.EtcdPeerCert, layout.KeyFile(layout.EtcdPeerCert)},
+			"Credentials": []string{layout.KeyFile(layout.EtcdServerCert), layout.KeyFile(layout.EtcdPeerCert)},
+			"Copies":      layout.EtcdCopies, "Certificates": []string{layout.EtcdServerCert, layout.EtcdPeerCert},
 		}),
 	}, credentials...)
 	// The data directory is the last input to be changed, because changing its owner requires
@@ -68,12 +69,8 @@ func etcdDirectory(inv *inventory.Inventory) resource.Directory {
 	}
 }
 
-// etcdCredential returns the path at which etcd reads a certificate or key. Only root can read the
-// keys, so systemd gives etcd copies when the unit starts (LoadCredential= in systemd.exec(5)).
-//
-// Certificates are copied too, so that a certificate and its key always change together. etcd
-// rereads its certificate for each connection, and would otherwise use a new certificate with the
-// old key.
+// etcdCredential returns the path at which etcd reads a key. Only root can read the keys, so systemd
+// gives etcd copies when the unit starts (LoadCredential= in systemd.exec(5)).
 func etcdCredential(file string) string {
 	return "/run/credentials/" + layout.EtcdService + "/" + path.Base(file)
 }

@@ -24,6 +24,15 @@ const (
 	BackupTimer   = BackupUnit + ".timer"
 )
 
+// The script and units that defragment etcd.
+const (
+	DefragmentScript  = "/usr/local/lib/kinstall/defragment.sh"
+	DefragmentService = "kinstall-defragment.service"
+	DefragmentTimer   = "kinstall-defragment.timer"
+	// DefragmentCommand names the step with which an apply runs the script.
+	DefragmentCommand = "etcd/defragment"
+)
+
 // BackupUnit is the base name of the systemd timer and service that take etcd snapshots.
 const BackupUnit = "kinstall-backup"
 
@@ -58,6 +67,20 @@ const (
 	// KubeletServingPair holds the serving certificate and key of a kubelet that renews its own
 	// certificate.
 	KubeletServingPair = "/var/lib/kubelet/pki/kubelet-server-current.pem"
+)
+
+// EtcdCopies holds the copies of its certificates that a running etcd reads. etcd rereads them for
+// each connection, so it would otherwise use a newly issued certificate with its old key.
+const EtcdCopies = "/run/kinstall-etcd"
+
+// The automatic renewal of certificates.
+const (
+	// RenewalDirectory holds the tables of RenewalScript, and the keys of the etcd and front-proxy
+	// CAs. It is outside PKIDir, which the API server mounts.
+	RenewalDirectory = "/etc/kubernetes/renewal"
+	RenewalScript    = "/usr/local/lib/kinstall/renew.sh"
+	RenewalService   = "kinstall-renewal.service"
+	RenewalTimer     = "kinstall-renewal.timer"
 )
 
 // HAProxyCAFile is HAProxy's copy of CAFile. SELinux and AppArmor do not let HAProxy read
@@ -201,6 +224,14 @@ const (
 	RepairScript  = "/usr/local/lib/kinstall/repair.sh"
 	RepairService = "kinstall-repair.service"
 	RepairTimer   = "kinstall-repair.timer"
+)
+
+// The script and units that write a host's metrics into MetricsDirectory.
+const (
+	MetricsDirectory = "/run/kinstall-metrics"
+	MetricsScript    = "/usr/local/lib/kinstall/metrics.sh"
+	MetricsService   = "kinstall-metrics.service"
+	MetricsTimer     = "kinstall-metrics.timer"
 )
 
 // ContainerdConfig is the path of containerd's configuration.

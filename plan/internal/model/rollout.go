@@ -138,5 +138,6 @@ func IsPart(item Item, facts fact.Set) bool {
 		return true
 	}
 	record, _ := facts.Host.State.Record(string(item.Step.Resource.ID()))
+	record.Content = item.Change.Record.Content // earlier versions did not record a certificate's public key
 	return !record.Equal(item.Change.Record) && !item.Change.Record.Empty()
 }

@@ -123,3 +123,14 @@ func (g *Graph) learnsOfMembers() []model.StepID {
 	}
 	return ids
 }
+
+// defragmentFirst makes the changes of etcd, and its health check, wait for a defragmentation. A
+// member that restarts meanwhile could cost the quorum.
+func (g *Graph) defragmentFirst() {
+	command := resource.Command{Name: layout.DefragmentCommand}.ID()
+	if first := model.StepsOf(g.Items, func(item model.Item) bool { return item.Step.Resource.ID() == command }); len(first) > 0 {
+		g.Follow(model.StepsOf(g.Items, func(item model.Item) bool {
+			return item.Step.ID() != first[0] && g.PhaseOf(item.Step) == PhaseEtcd && (item.Change.Changes() || item.Step.Resource.ID() == layout.EtcdGateID)
+		}), first)
+	}
+}

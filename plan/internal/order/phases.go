@@ -221,6 +221,10 @@ func (g *Graph) PhaseOf(s *model.Step) *Phase {
 		if r.Namespace == "" && s.Block == model.BlockCluster {
 			return PhaseAccess
 		}
+	case resource.Command:
+		if r.Name == layout.DefragmentCommand {
+			return PhaseEtcd
+		}
 	case resource.Unit:
 		if r.Name == layout.BackupTimer { // it takes a snapshot as soon as it starts
 			return PhaseEtcd

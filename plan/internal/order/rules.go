@@ -33,6 +33,7 @@ func Rules() []Rule {
 	return []Rule{
 		{"switch-network", "a new pod network replaces the old one host by host, with a connectivity check after each host", (*Graph).switchNetwork},
 		{"etcd-members", "etcd members are added and removed one at a time", (*Graph).changeMembers},
+		{"defragment-first", "etcd is defragmented before its members change, and before anything writes to it", (*Graph).defragmentFirst},
 		{KeysRule, "every API server must be able to decrypt what any other one writes", (*Graph).changeKeys},
 		{"delete-last", "a resource is deleted only after its replacement is healthy and no service uses it", (*Graph).deleteLast},
 		{"remove-balancers", "a load balancer is removed only after all its clients have been updated", (*Graph).balancersLast},

@@ -3,17 +3,14 @@ package preflight
 import (
 	"fmt"
 	"math"
-	"strconv"
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/etcd"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
-
-// defaultQuota is etcd's default limit on the database size, in bytes.
-const defaultQuota = 2 << 30
 
 // quotaMargin is the space that must be free below a new quota, in bytes. It is the size of etcd's
 // largest request by default. etcd raises the alarm NOSPACE if a write does not fit.
@@ -24,7 +21,7 @@ const quotaMargin = 1536 << 10
 // installs, or 0.
 func CheckEtcdSpace(p *model.Index, observed model.Observed, snapshotSize int64) []model.Problem {
 	found, _ := observed.Cluster.EtcdMembers() // empty if etcd does not answer
-	size, wanted := snapshotSize, quotaIn(p.Inventory.Etcd.Args["quota-backend-bytes"])
+	size, wanted := snapshotSize, component.ParseQuota(p.Inventory.Etcd.Args["quota-backend-bytes"])
 	for _, m := range found.Members {
 		size = max(size, m.Size)
 	}
@@ -33,7 +30,7 @@ func CheckEtcdSpace(p *model.Index, observed model.Observed, snapshotSize int64)
 		return []model.Problem{{Code: "etcd-quota-too-small", Host: model.Cluster, Summary: fmt.Sprintf("etcd's quota of %d bytes is too small for its database of %d bytes, and would make the cluster read-only", wanted, size),
 			Hint: fmt.Sprintf("set \"quota-backend-bytes\" in etcd { args } to %d or more", 2*size+quotaMargin)}}
 	}
-	if !found.Full || raised {
+	if !found.Full || raised || etcd.Defragmentation(p, observed) != nil {
 		return nil
 	}
 	ctl := component.Etcdctl(p.Inventory)
@@ -56,7 +53,7 @@ func quotaChange(p *model.Index, observed model.Observed, wanted int64) (raised,
 	for _, h := range p.Inventory.With(inventory.RoleEtcd) {
 		facts, _ := observed.Learnt(h.Name)
 		if file, err := facts.File(layout.EtcdConfig); err == nil && file.HasContent {
-			current := limit(quotaIn(model.FlagIn(facts, layout.EtcdConfig, "ETCD_QUOTA_BACKEND_BYTES")))
+			current := limit(component.ParseQuota(model.FlagIn(facts, layout.EtcdConfig, "ETCD_QUOTA_BACKEND_BYTES")))
 			raised, lowered = raised || current < limit(wanted), lowered || current > limit(wanted)
 		}
 	}
@@ -64,12 +61,6 @@ func quotaChange(p *model.Index, observed model.Observed, wanted int64) (raised,
 }
 
 // EtcdQuota returns the inventory's limit on etcd's database size, in bytes.
-func EtcdQuota(inv *inventory.Inventory) int64 { return quotaIn(inv.Etcd.Args["quota-backend-bytes"]) }
-
-func quotaIn(text string) int64 {
-	quota, err := strconv.ParseInt(text, 10, 64)
-	if err != nil || quota == 0 {
-		return defaultQuota
-	}
-	return quota
+func EtcdQuota(inv *inventory.Inventory) int64 {
+	return component.ParseQuota(inv.Etcd.Args["quota-backend-bytes"])
 }

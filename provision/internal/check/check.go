@@ -153,16 +153,25 @@ func (e Cluster) hostScript(ctx context.Context, host, label, script string) err
 }
 
 // servesCertificate returns a function that verifies an API server's serving certificate. The
-// server must use the certificate last written to its host, and not an older one from memory.
+// server must use the key last written to its host, and not an older one from memory.
 func (e Cluster) servesCertificate(host string) func(context.Context, []*x509.Certificate) error {
-	wanted := e.LatestRecord(host, resource.NewID(resource.KindCertificate, plan.APIServerCertificate)).Files[plan.APIServerCertificate]
+	wanted := e.servingKey(host)
 	return func(_ context.Context, served []*x509.Certificate) error {
-		if wanted != "" && digestOf(served) != wanted {
+		if wanted != "" && keyOf(served) != wanted {
 			return errors.New("still serves its previous certificate")
 		}
 		return nil
 	}
 }
+
+// servingKey returns the digest of the public key that was last written for a host's API server, or
+// "" if it is not recorded. The key identifies the certificate, and also its renewals on the host.
+func (e Cluster) servingKey(host string) string {
+	return e.LatestRecord(host, resource.NewID(resource.KindCertificate, plan.APIServerCertificate)).Content
+}
+
+// keyOf returns the digest of a server's public key.
+func keyOf(served []*x509.Certificate) string { return resource.PublicKeyDigest(served[0]) }
 
 // Look runs the given health checks once, concurrently, and returns the error of each failed check.
 func (e Cluster) Look(ctx context.Context, checks []resource.Check) map[resource.Check]error {

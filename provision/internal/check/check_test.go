@@ -37,14 +37,13 @@ func TestStaticPodsAreAdopted(t *testing.T) {
 	}
 }
 
-// An API server must serve the certificate chain that was last written to its host. During the
-// rollout of a new chain, that can still be the old chain.
-func TestAPIServersMayServeEitherChain(t *testing.T) {
+// An API server must serve the certificate that was last written to its host, or a renewal of it.
+func TestAPIServersServeTheirLatestKey(t *testing.T) {
 	cas, err := pki.Open(filepath.Join(t.TempDir(), "pki"), pki.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	issue := func(name string) (*x509.Certificate, []byte) {
+	issue := func(name string) *x509.Certificate {
 		if !cas.Exists(plan.AuthorityKubernetes) {
 			if err := cas.Create(resource.Authority{Name: plan.AuthorityKubernetes, CommonName: "kubernetes-ca", Validity: 24 * time.Hour}); err != nil {
 				t.Fatal(err)
@@ -58,24 +57,21 @@ func TestAPIServersMayServeEitherChain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return certificate, text
+		return certificate
 	}
-	own, ownPEM := issue("kube-apiserver")
-	before, beforePEM := issue("the previous intermediate")
-	now, _ := issue("the current intermediate")
+	own, before := issue("kube-apiserver"), issue("kube-apiserver")
+	renewed := *own
+	renewed.Raw, renewed.NotAfter = nil, own.NotAfter.Add(time.Hour)
 	e := New(&step.Session{}, nil)
-	e.SetPendingRecord(plan.NewStepID("shaolin", resource.NewID("cert", plan.APIServerCertificate)), fact.Record{
-		Files: map[string]string{plan.APIServerCertificate: resource.SHA256(append(ownPEM, beforePEM...))},
-	})
+	e.SetPendingRecord(plan.NewStepID("shaolin", resource.NewID("cert", plan.APIServerCertificate)), fact.Record{Content: resource.PublicKeyDigest(own)})
 	for _, c := range []struct {
 		name   string
 		served []*x509.Certificate
 		fails  bool
 	}{
-		{"as written", []*x509.Certificate{own, before}, false},
-		{"with another chain", []*x509.Certificate{own, now}, true},
-		{"without its chain", []*x509.Certificate{own}, true},
-		{"another one", []*x509.Certificate{now, before}, true},
+		{"as written", []*x509.Certificate{own}, false},
+		{"renewed on the host", []*x509.Certificate{&renewed}, false},
+		{"the previous one", []*x509.Certificate{before}, true},
 	} {
 		if err := e.servesCertificate("shaolin")(t.Context(), c.served); (err != nil) != c.fails {
 			t.Errorf("%s: %v", c.name, err)

@@ -3,7 +3,6 @@ package check
 import (
 	"context"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"maps"
@@ -12,9 +11,7 @@ import (
 	"time"
 
 	"github.com/kinstall/kinstall/internal/english"
-	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
-	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
 )
 
@@ -102,7 +99,7 @@ func (e Cluster) tryExternal(ctx context.Context, endpoint cluster.Instance) err
 		instance.Name, instance.Dial = fmt.Sprintf("%s from %s", inv.Cluster.Endpoint, host), e.Fleet.DialFrom(host)
 		answered := ""
 		err := instance.Ready(ctx, func(_ context.Context, served []*x509.Certificate) error {
-			answered = digestOf(served)
+			answered = keyOf(served)
 			return nil
 		})
 		return answered, err
@@ -110,7 +107,7 @@ func (e Cluster) tryExternal(ctx context.Context, endpoint cluster.Instance) err
 }
 
 // reachAll connects to the endpoint from one host after another, until every expected API server
-// has answered. The map lists the expected servers by certificate digest. reachAll stores its
+// has answered. The map lists the expected servers by the digest of their key. reachAll stores its
 // progress in e, so that the next attempt resumes after a timeout.
 func (e *UnreachedError) reachAll(ctx context.Context, endpoint string, waiting map[string]string, from []string, ask func(ctx context.Context, host string) (digest string, err error)) error {
 	e.Endpoint, e.From = endpoint, len(from)
@@ -138,10 +135,10 @@ func (e *UnreachedError) reachAll(ctx context.Context, endpoint string, waiting 
 	return &missing
 }
 
-// servedDigest returns the digest of an API server's serving certificate. It uses the certificate
+// servedDigest returns the digest of an API server's public key. It uses the key
 // last written to the host, or else queries the server directly.
 func (e Cluster) servedDigest(ctx context.Context, host string) (string, error) {
-	if known := e.LatestRecord(host, resource.NewID(resource.KindCertificate, plan.APIServerCertificate)).Files[plan.APIServerCertificate]; known != "" {
+	if known := e.servingKey(host); known != "" {
 		return known, nil
 	}
 	instance, err := e.instance(e.Fleet.APIServer(host))
@@ -150,20 +147,8 @@ func (e Cluster) servedDigest(ctx context.Context, host string) (string, error) 
 	}
 	digest := ""
 	err = instance.Ready(ctx, func(_ context.Context, served []*x509.Certificate) error {
-		digest = digestOf(served)
+		digest = keyOf(served)
 		return nil
 	})
 	return digest, err
-}
-
-// digestOf returns the SHA-256 digest of a served certificate chain in PEM format, so that it can
-// be compared with the digest of the certificate file on the host. It hashes the chain exactly as
-// served, and not the CA's current chain, because a node that is not updated yet still serves its
-// old chain.
-func digestOf(served []*x509.Certificate) string {
-	var file []byte
-	for _, certificate := range served {
-		file = append(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate.Raw})...)
-	}
-	return resource.SHA256(file)
 }

@@ -32,5 +32,9 @@ func Certificate(ctx context.Context, t *step.Task, c resource.Certificate) (fac
 	err = t.Machine.WriteFiles(ctx, t.Label,
 		fleet.FileWrite{Path: c.KeyPath, Content: key, Own: c.KeyOwn(), AnyBefore: true},
 		fleet.FileWrite{Path: c.Path, Content: certificate, Own: c.Own(), Before: t.Change.Evidence})
-	return c.KeyOwn().Record(map[string]string{c.Path: resource.SHA256(certificate), c.KeyPath: resource.SHA256(key)}), err
+	record := c.KeyOwn().Record(map[string]string{c.Path: resource.SHA256(certificate), c.KeyPath: resource.SHA256(key)})
+	if issued, err := resource.ParseCertificate(certificate); err == nil {
+		record.Content = resource.PublicKeyDigest(issued)
+	}
+	return record, err
 }

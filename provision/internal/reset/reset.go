@@ -87,7 +87,7 @@ func Script(originals []fact.Original, uninstall string) string {
 	b.WriteString("systemctl daemon-reload\n")
 	each(fact.OriginalSwap, func(o fact.Original) bool { return present(o) && o.Value != "" }, "swap_on")
 	each(fact.OriginalUnit, present, "as_before")
-	b.WriteString("rm -rf -- /var/lib/kinstall\n")
+	b.WriteString("rm -rf -- /run/kinstall-metrics /var/lib/kinstall\n")
 	return b.String()
 }
 

@@ -7,6 +7,7 @@ cluster "wuxia" {
   domain            = "cluster.local"
   cert_validity     = "8760h"
   cert_renew_before = "720h"
+  cert_auto_renew   = true
   ca_validity       = "87600h"
   hardening         = "cis"
   timeout_factor    = 1

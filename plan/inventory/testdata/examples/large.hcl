@@ -8,6 +8,7 @@ cluster "large" {
   cert_sans         = ["api.k8s.example.com"]
   cert_validity     = "8760h"
   cert_renew_before = "720h"
+  cert_auto_renew   = true
   ca_validity       = "87600h"
   hardening         = "cis"
   timeout_factor    = 1

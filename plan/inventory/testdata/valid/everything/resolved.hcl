@@ -8,6 +8,7 @@ cluster "all" {
   cert_sans         = ["fd00:1::50", "*.example.com"]
   cert_validity     = "4380h30m"
   cert_renew_before = "1h0m1s"
+  cert_auto_renew   = true
   ca_validity       = "43800h"
   hardening         = "baseline"
   feature_gates = {

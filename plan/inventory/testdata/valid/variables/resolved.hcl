@@ -8,6 +8,7 @@ cluster "c" {
   cert_sans         = ["api.example.com", "10.9.9.9", "a.example.com"]
   cert_validity     = "8760h"
   cert_renew_before = "720h"
+  cert_auto_renew   = true
   ca_validity       = "87600h"
   hardening         = "cis"
   timeout_factor    = 1

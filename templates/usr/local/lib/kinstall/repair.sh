@@ -5,17 +5,10 @@
 # Run at boot before the kubelet, and each minute by kinstall-repair.timer. It says
 # what it has set, and nothing where all is there.
 set -u
-lock=/run/kinstall.lock
+{{template "lock-host"}}
 
-# Who changes the host now knows better: an apply, or the host itself while it waits
-# for a confirmation or puts a change back. An apply that begins waits for this
-# script, as for others that change something.
-exec 8>>"$lock.writers"
-flock -s 8
-read -r holder <"$lock.writers" || holder=none
-for file in /proc/"$holder"/fd/*; do
-	if [ "$file" -ef "$lock" ]; then exit 0; fi
-done
+# Don't interfere with an apply, or with a change that the host may still roll back.
+lock_host || exit 0
 for change in /var/lib/kinstall/revert/*/armed /var/lib/kinstall/revert/*/reverting; do
 	if [ -e "$change" ]; then exit 0; fi
 done
