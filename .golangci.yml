@@ -37,6 +37,7 @@ linters:
           files: ["**/plan/**", "**/provision/**", "!**/plan/commands.go", "!**/provision/appliers.go", "!**/provision/api.go", "!$test"]
           deny:
             - {pkg: github.com/kinstall/kinstall/plan/internal/reboot, desc: use an extension point}
+            - {pkg: github.com/kinstall/kinstall/plan/internal/renew, desc: use an extension point}
             - {pkg: github.com/kinstall/kinstall/plan/internal/reset, desc: use an extension point}
             - {pkg: github.com/kinstall/kinstall/plan/internal/restore, desc: use an extension point}
             - {pkg: github.com/kinstall/kinstall/plan/internal/rotate, desc: use an extension point}

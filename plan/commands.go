@@ -6,6 +6,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/keys"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/reboot"
+	"github.com/kinstall/kinstall/plan/internal/renew"
 	"github.com/kinstall/kinstall/plan/internal/reset"
 	"github.com/kinstall/kinstall/plan/internal/restore"
 	"github.com/kinstall/kinstall/plan/internal/rotate"
@@ -69,6 +70,14 @@ func (p *Plan) commandQueries(h inventory.Host) []fact.Query {
 // replaces it.
 func (p *Plan) Rotate(ca string) *Plan {
 	return p.with(takeover.Planner{Planner: rotate.Planner(ca), Command: "a rotation"})
+}
+
+// RenewalsOnly returns a plan that reissues the certificates that are due. It applies no other
+// change, and is not recorded in the apply history.
+func (p *Plan) RenewalsOnly() *Plan {
+	other := p.with(takeover.Afterwards{Planner: renew.Planner{}, Command: "a renewal"})
+	other.inputs.Fingerprints = nil
+	return other
 }
 
 // Restore returns a plan that replaces the data of all etcd members with a snapshot. Everything

@@ -89,3 +89,58 @@ func TestRenewalKeepsCAKeysOffWorkers(t *testing.T) {
 		}
 	}
 }
+
+func TestRenewalsOnly(t *testing.T) {
+	a := newTestCA(t)
+	installed := labWith(t, a)
+	due := map[string][]string{"huashan": {layout.KubeProxyCert}, "wudang": {layout.SchedulerCert, layout.EtcdPeerCert}}
+	renewals := []string{
+		"huashan/cert:" + layout.KubeProxyCert, "huashan/unit:kube-proxy.service",
+		"wudang/cert:" + layout.EtcdPeerCert, "wudang/cert:" + layout.SchedulerCert,
+		"wudang/staticpod:" + layout.ManifestPath(layout.SchedulerPod), "wudang/unit:etcd.service",
+	}
+	for _, c := range []struct {
+		name     string
+		edit     func(*inventory.Inventory)
+		conflict string
+	}{
+		{"nothing else is pending", func(*inventory.Inventory) {}, ""},
+		{"other changes are left out", func(inv *inventory.Inventory) {
+			inv.APIServer.Args, inv.Backup.Enabled = map[string]string{"v": "3"}, false
+			workerZone("north")(inv)
+		}, ""},
+		{"a flag of a static pod", schedulerLevel("3"), "wudang/staticpod:" + layout.ManifestPath(layout.SchedulerPod)},
+		{"a flag of a unit", func(inv *inventory.Inventory) { inv.Etcd.Args = map[string]string{"snapshot-count": "5"} }, "wudang/unit:etcd.service"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			p := labWith(t, a, c.edit).RenewalsOnly()
+			observed := becomes(t, a, installed, p)
+			for _, s := range installed.Steps {
+				if pod, ok := s.Resource.(resource.StaticPod); ok {
+					facts := observed.Hosts[s.Host].Facts
+					manifest, _ := pod.Render(facts)
+					facts.Put(fact.Key{Kind: fact.KindFile, Name: pod.Path}, fact.File{Exists: true, Type: "file", Mode: 0o600, Owner: "root", Group: "root", SHA256: resource.SHA256([]byte(manifest))})
+				}
+			}
+			if got := p.Diff(observed).Summary().Changes(); got != 0 {
+				t.Errorf("%d changes while nothing is due", got)
+			}
+			for host, paths := range due {
+				for _, path := range paths {
+					a.resign(t, observed.Hosts[host].Facts, path, func(c *x509.Certificate) { c.NotAfter = benchTime.Add(time.Hour) })
+				}
+			}
+			d := p.Diff(observed)
+			var got, conflicts []string
+			for _, id := range ordered(t, d) {
+				got = append(got, string(id))
+			}
+			for _, problem := range d.Problems {
+				conflicts = append(conflicts, string(problem.Step))
+			}
+			if diff := cmp.Diff(renewals, slices.Sorted(slices.Values(got))); diff != "" || strings.Join(conflicts, ", ") != c.conflict {
+				t.Errorf("conflicts %q, want %q; changes (-want +got):\n%s", conflicts, c.conflict, diff)
+			}
+		})
+	}
+}

@@ -51,6 +51,9 @@ func requestFor(c *cli.Context, file string) (request, error) {
 	} else if content, err := readSavedPlan(file); err == nil && content != nil {
 		return request{}, exit.Usage(fmt.Sprintf("view it with kinstall show %s, or apply it with kinstall apply %s", file, file), "%s is a saved plan, not an inventory", file)
 	}
+	if c.Bool("renewals-only") && (c.IsSet("forget") || c.Bool("reset")) {
+		return request{}, exit.Usage("remove hosts in a separate apply", "kinstall %s: -renewals-only can't be used with -forget or -reset", c.Command.Name)
+	}
 	vars, err := assignments(c.Command, c.StringSlice("var"))
 	if err != nil {
 		return request{}, err
@@ -58,7 +61,7 @@ func requestFor(c *cli.Context, file string) (request, error) {
 	source, err := unpack(c.Context, c.StringSlice("bundle"))
 	return request{Request: pipeline.Request{File: file, Vars: vars, Source: source, Options: saved.Options{
 		Limit: list(c.StringSlice("limit")), Forget: list(c.StringSlice("forget")),
-		Reset: c.Bool("reset"), SkipUnreachable: c.Bool("skip-unreachable"), VarFiles: c.StringSlice("var-file"),
+		Reset: c.Bool("reset"), SkipUnreachable: c.Bool("skip-unreachable"), RenewalsOnly: c.Bool("renewals-only"), VarFiles: c.StringSlice("var-file"),
 	}}}, err
 }
 
@@ -146,6 +149,9 @@ func (a *app) compile(c *cli.Context, r request, l *pipeline.Loaded, secret pipe
 	p := compiled.Plan.Limit(r.Limit).Forget(r.Forget)
 	if r.Reset {
 		p = p.Reset(nil, resource.Reset{})
+	}
+	if r.RenewalsOnly {
+		p = p.RenewalsOnly()
 	}
 	if r.adapt != nil {
 		if p, err = r.adapt(compiled, p); err != nil {

@@ -54,6 +54,7 @@ type Options struct {
 	Forget          []string `json:"forget,omitempty"`
 	Reset           bool     `json:"reset,omitempty"`
 	SkipUnreachable bool     `json:"skip_unreachable,omitempty"`
+	RenewalsOnly    bool     `json:"renewals_only,omitempty"`
 	VarFiles        []string `json:"var_files,omitempty"`
 	// Restores is the path of the backup, if this is the plan of an etcd restore. Such a plan can
 	// be shown but not applied.
