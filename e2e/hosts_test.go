@@ -355,4 +355,15 @@ func workerIsGone(t *testing.T, s *hostsStory) {
 	if r := s.run(t, "plan", "-forget", "hengshan", s.inventory); r.code == 0 {
 		t.Errorf("a host that nobody remembers is forgotten: %s", r)
 	}
+
+	if err := s.lab.Start(t.Context(), "hengshan"); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, 2*time.Minute, "the forgotten host is refused", func() string {
+		return s.ssh(t, "hengshan", "journalctl -b -u kubelet | grep -q 'was removed with kinstall apply -forget' || echo not yet")
+	})
+	s.settled(t, "shaolin", "huashan")
+	s.add(t, "hengshan")
+	s.apply(t)
+	s.settled(t, "shaolin", "huashan", "hengshan")
 }

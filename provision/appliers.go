@@ -85,6 +85,7 @@ func (e *Executor) connect(delta *plan.Delta) {
 	}
 	e.parts.begin = func(ctx context.Context) error {
 		e.parts.reverts, e.parts.beforeChange = revert.New(e.Fleet, delta), reset.NewOriginals(s, delta.Originals()).Save
+		api.AdmitReturning(ctx)
 		return rebooter.Begin(ctx)
 	}
 	e.parts.appliers = byKind(

@@ -8,6 +8,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -112,9 +113,13 @@ func (g *Graph) removeHost(l model.Departure, elsewhere []model.StepID) (stopped
 	if !l.Forgotten {
 		last, stopped = g.clearHost(l.Name, here.Facts, elsewhere)
 	}
-	if node.Exists {
+	// The step also keeps a forgotten host from registering, so it runs even if the Node is gone.
+	if node.Exists || l.Forgotten && err == nil && (inventory.Host{Roles: l.Roles}).IsNode() {
 		orphan := resource.Orphan{Was: resource.NewID(resource.KindNode, l.Name)}
 		change, _ := orphan.Diff(fact.Set{}) // an orphan's Diff reads no facts and can't fail
+		if l.Forgotten {
+			change.Reasons[0].Text += "; an admission policy keeps it from registering again"
+		}
 		last = append(last, g.Add(model.Cluster, orphan, change, slices.Concat(last, elsewhere)))
 	}
 	if l.Unknown {

@@ -9,6 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/internal/drain"
 	"github.com/kinstall/kinstall/provision/internal/step"
 )
@@ -21,6 +22,21 @@ type Appliers struct {
 	WatchCrashes func(context.Context, resource.Process) error
 }
 
+// AdmitReturning lets installed hosts without a Node register, in case they were forgotten. Their
+// kubelets may restart before the step of the Node, and must then become Ready.
+func (ap *Appliers) AdmitReturning(ctx context.Context) {
+	for _, item := range ap.Delta.Items {
+		n, ok := item.Step.Resource.(resource.Node)
+		if !ok || len(ap.Delta.Observed.Facts(n.Name).Host.State.Resources) == 0 {
+			continue
+		}
+		if found, err := ap.Delta.Observed.Cluster.Node(n.Name); err == nil && !found.Exists {
+			// The step of the Node tries again, and reports an error.
+			_ = ap.Patch(ctx, func(ctx context.Context, client *cluster.Client) error { return client.AllowRegistration(ctx, n.Name) })
+		}
+	}
+}
+
 // Node sets the labels and taints of a node, and drains the node if the inventory asks for it.
 func (ap *Appliers) Node(ctx context.Context, t *step.Task, n resource.Node) (fact.Record, error) {
 	client, err := ap.Kubernetes(ctx)
@@ -29,6 +45,11 @@ func (ap *Appliers) Node(ctx context.Context, t *step.Task, n resource.Node) (fa
 	}
 	patching, cancel := ap.Fleet.WithTimeout(ctx, step.GateTimeout)
 	defer cancel()
+	if found, _ := ap.Delta.Observed.Cluster.Node(n.Name); !found.Exists { // a host of this name may have been forgotten
+		if err := client.AllowRegistration(patching, n.Name); err != nil {
+			return fact.Record{}, err
+		}
+	}
 	t.Report("waiting for the kubelet to register")
 	if err := client.ApplyNode(patching, n); err != nil || n.Schedule != resource.Drained {
 		return fact.Record{}, err

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/kinstall/kinstall/plan"
@@ -24,7 +25,7 @@ type Nodes interface {
 	// Drain evicts the pods of a cordoned node and waits until they are gone. It evicts the
 	// last ready replica of a workload only if the plan has announced that outage.
 	Drain(ctx context.Context, node string, report func(string)) error
-	// Remove deletes a Node object.
+	// Remove deletes a Node object. A forgotten host can't register it again.
 	Remove(ctx context.Context, node string) error
 }
 
@@ -59,7 +60,14 @@ func (e Cluster) Drain(ctx context.Context, node string, report func(string)) er
 
 // Remove implements Nodes.
 func (e Cluster) Remove(ctx context.Context, node string) error {
-	return e.Patch(ctx, func(ctx context.Context, client *cluster.Client) error { return client.DeleteNode(ctx, node) })
+	return e.Patch(ctx, func(ctx context.Context, client *cluster.Client) error {
+		if slices.ContainsFunc(e.Delta.Leaving, func(l plan.Departure) bool { return l.Name == node && l.Forgotten }) {
+			if err := client.DenyRegistration(ctx, node); err != nil {
+				return err
+			}
+		}
+		return client.DeleteNode(ctx, node)
+	})
 }
 
 // announced returns a function that reports whether the plan has announced a workload's outage.
