@@ -62,6 +62,10 @@ func TestHostsAndVersions(t *testing.T) {
 			if err := w.lab.Stop(t.Context(), "songshan"); err != nil {
 				t.Fatal(err)
 			}
+			// The DaemonSet's pod for the worker can't start, and the add-on's check must ignore it.
+			w.put(t, "agent.yaml", []byte(onEachNode("agent", `[sleep, "100000"]`)), 0o644)
+			const agent = "addon \"agent\" {\n  manifests = [\"agent.yaml\"]\n}\n\n"
+			w.edit(t, `host "taishan"`, agent+`host "taishan"`)
 			const setting = "    maxPods = 42\n"
 			w.edit(t, "    failSwapOn   = false\n", "    failSwapOn   = false\n"+setting)
 			r := w.run(t, "apply", "-yes", w.inventory)
@@ -92,6 +96,7 @@ func TestHostsAndVersions(t *testing.T) {
 			if err := w.lab.Start(t.Context(), "songshan"); err != nil {
 				t.Fatal(err)
 			}
+			w.edit(t, agent, "")
 			applied(t, "with it again")
 			capacity("songshan", "42")
 			nodes(t, previous, "songshan", "taishan")

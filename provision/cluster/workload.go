@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -32,6 +33,32 @@ func (c *Client) Workload(ctx context.Context, object string) (fact.Workload, er
 		return fact.Workload{Trouble: "it does not exist"}, nil
 	}
 	return c.readiness(ctx, live)
+}
+
+// ReadyExcept reports whether a DaemonSet, named as for Workload, has a current and ready pod on all
+// of its nodes except the given ones. It is false for other workloads, whose pods can move.
+func (c *Client) ReadyExcept(ctx context.Context, object string, nodes []string) (bool, error) {
+	if len(nodes) == 0 || !strings.HasPrefix(object, "apps/v1/DaemonSet/") {
+		return false, nil
+	}
+	_, live, err := c.resolve(ctx, resource.NewID(resource.KindObject, object))
+	if err != nil || live == nil {
+		return false, err
+	}
+	var set appsv1.DaemonSet
+	_ = runtime.DefaultUnstructuredConverter.FromUnstructured(live.Object, &set) // can't fail, because the API server has validated it
+	list, err := c.pods.Pods(set.Namespace).List(ctx, metav1.ListOptions{LabelSelector: metav1.FormatLabelSelector(set.Spec.Selector)})
+	if err != nil {
+		return false, err
+	}
+	for _, pod := range list.Items {
+		ready := slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue })
+		current := pod.Labels["pod-template-generation"] == set.Annotations[appsv1.DeprecatedTemplateGeneration]
+		if !slices.Contains(nodes, pod.Spec.NodeName) && (!ready || !current || pod.DeletionTimestamp != nil) {
+			return false, nil
+		}
+	}
+	return set.Status.ObservedGeneration >= set.Generation && len(list.Items) >= int(set.Status.DesiredNumberScheduled), nil
 }
 
 func (c *Client) readiness(ctx context.Context, live *unstructured.Unstructured) (fact.Workload, error) {

@@ -49,6 +49,9 @@ func (e Cluster) waitAddon(ctx context.Context, g resource.Gate, report func(str
 			if w.Trouble == "" {
 				continue
 			}
+			if ready, _ := client.ReadyExcept(ctx, q.Name, e.Delta.Skipped()); ready {
+				continue
+			}
 			o, _ := resource.ParseObjectID(resource.NewID(resource.KindObject, q.Name))
 			trouble := errors.New(o.Title() + ": " + release.Redact(w.Trouble))
 			if waiting = cmp.Or(waiting, trouble); time.Since(hopelessSince[q.Name]) > cluster.HopelessFor {
