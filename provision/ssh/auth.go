@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"slices"
+	"strings"
 
 	gossh "golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/agent"
@@ -73,6 +75,7 @@ func identities(ctx context.Context, t *Target, agentSocket string) ([]identity,
 			ids = append(ids, id)
 		}
 	}
+	ids = withCertificates(t, ids, fromAgent)
 	if len(ids) == 0 {
 		closer.Close()
 		if len(unusable) > 0 {
@@ -84,6 +87,31 @@ func identities(ctx context.Context, t *Target, agentSocket string) ([]identity,
 		return nil, nil, fmt.Errorf("%s: neither a key file nor the SSH agent is configured for the login", t.name())
 	}
 	return ids, closer, nil
+}
+
+// withCertificates inserts each certificate of a target before its key. The key may also be one of
+// the agent's that is not offered by itself. Unusable files are skipped, as in ssh.
+func withCertificates(t *Target, ids, fromAgent []identity) []identity {
+	files := slices.Clone(t.Certificates)
+	for _, key := range slices.Concat(t.KeyFiles, t.Identities) {
+		files = append(files, strings.TrimSuffix(key, ".pub")+"-cert.pub")
+	}
+	for _, file := range files {
+		path, _ := expandHome(file)
+		content, _ := os.ReadFile(path)
+		public, _, _, _, _ := gossh.ParseAuthorizedKey(content)
+		certificate, ok := public.(*gossh.Certificate)
+		if !ok || find(ids, certificate) != nil {
+			continue
+		}
+		if key := find(slices.Concat(ids, fromAgent), certificate.Key); key != nil {
+			if signer, err := gossh.NewCertSigner(certificate, key.Signer); err == nil {
+				at := slices.IndexFunc(ids, func(id identity) bool { return sameKey(id.PublicKey(), certificate.Key) })
+				ids = slices.Insert(ids, max(at, 0), identity{signer, file})
+			}
+		}
+	}
+	return ids
 }
 
 // keyFile reads a private key from a file. If the key needs a passphrase, or the file holds only a

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/url"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -31,10 +32,14 @@ type Settings struct {
 	// Identities and IdentitiesOnly are as in Target.
 	Identities     []string
 	IdentitiesOnly bool
+	// Certificates are the paths of CertificateFile.
+	Certificates []string
+	// ProxyCommand still has the tokens that depend on the final target, such as %h.
+	ProxyCommand string
 	// Jumps are the jump hosts, in dial order.
 	Jumps []Jump
 	// Untaken lists unsupported lines that may affect the host, such as "~/.ssh/config:7
-	// (ProxyCommand)".
+	// (HostKeyAlias)".
 	Untaken []string
 }
 
@@ -81,7 +86,8 @@ func ReadConfig(path string) (*Config, error) {
 }
 
 var (
-	directive = regexp.MustCompile(`(?i)^[ \t]*(host|match|include)(?:[ \t]*=[ \t]*|[ \t]+)(.*?)[ \t\r]*$`)
+	directive    = regexp.MustCompile(`(?i)^[ \t]*(host|match|include)(?:[ \t]*=[ \t]*|[ \t]+)(.*?)[ \t\r]*$`)
+	proxyCommand = regexp.MustCompile(`(?i)^[ \t]*proxycommand(?:[ \t]*=[ \t]*|[ \t]+)(.*?)[ \t\r]*$`)
 	// badLine matches lines that package ssh_config accepts but OpenSSH rejects.
 	badLine = regexp.MustCompile(`(?i)^[ \t]*(?:[a-z0-9]+[ \t=]*|port[ \t=]+[^0-9 \t="].*)\r?$`)
 	// configPlace matches the "(LINE, COLUMN): " prefix in the errors of package ssh_config.
@@ -107,6 +113,9 @@ func (c *Config) read(path string, depth int) (*configFile, error) {
 	for i, line := range lines {
 		if badLine.MatchString(line) {
 			return nil, fmt.Errorf("%s:%d: %q is not a keyword followed by a value", path, i+1, strings.TrimSpace(line))
+		}
+		if command := proxyCommand.FindStringSubmatch(line); command != nil { // a shell command may contain "#" and quotes
+			lines[i] = "ProxyCommand " + url.QueryEscape(command[1])
 		}
 		found := directive.FindStringSubmatch(line)
 		if found == nil {
@@ -237,7 +246,7 @@ func (c *Config) Lookup(aliases ...string) Settings {
 
 func (c *Config) settings(alias string) (Settings, bool) {
 	var s Settings
-	var identities, general []string
+	var identities, certificates, general []string
 	first := map[string]string{}
 	named := c.root.visit(alias, func(place, key, value string) {
 		switch _, said := first[key]; {
@@ -245,12 +254,14 @@ func (c *Config) settings(alias string) (Settings, bool) {
 			s.Untaken = append(s.Untaken, place)
 		case key == "identityfile":
 			identities = append(identities, value)
+		case key == "certificatefile":
+			certificates = append(certificates, value)
 		case said:
-		case key == "proxyjump" && first["proxycommand"] != "":
+		case key == "proxyjump" && first["proxycommand"] != "", key == "proxycommand" && first["proxyjump"] != "":
 		default:
 			first[key] = value
 			switch key { // unsupported options that ssh may need to reach the host
-			case "proxycommand", "certificatefile", "identityagent", "pkcs11provider", "securitykeyprovider", "hostkeyalias", "knownhostscommand":
+			case "identityagent", "pkcs11provider", "securitykeyprovider", "hostkeyalias", "knownhostscommand":
 				if !strings.EqualFold(value, "none") {
 					s.Untaken = append(s.Untaken, place)
 				}
@@ -278,6 +289,12 @@ func (c *Config) settings(alias string) (Settings, bool) {
 		if !strings.EqualFold(file, "none") {
 			s.Identities = append(s.Identities, c.expand(tokens.Replace(file)))
 		}
+	}
+	for _, file := range certificates {
+		s.Certificates = append(s.Certificates, c.expand(tokens.Replace(file)))
+	}
+	if command, _ := url.QueryUnescape(first["proxycommand"]); !strings.EqualFold(command, "none") {
+		s.ProxyCommand = strings.NewReplacer("%%", "%%", "%n", alias).Replace(command)
 	}
 	for _, file := range strings.Fields(first["userknownhostsfile"]) {
 		// Users set /dev/null to disable host key checks, but kinstall always checks.
@@ -334,7 +351,7 @@ func localUser() string {
 // which the configuration may list the host, in the order in which to try them.
 func (c *Config) Complete(t Target, open Open, aliases ...string) Target {
 	s := c.Lookup(aliases...)
-	t.Untaken = s.Untaken
+	t.Untaken, t.Certificates = s.Untaken, s.Certificates
 	if open.Address && s.HostName != "" {
 		t.Address = s.HostName
 	}
@@ -354,7 +371,7 @@ func (c *Config) Complete(t Target, open Open, aliases ...string) Target {
 		}
 	}
 	if open.Bastion {
-		t.Bastion = c.lastJumpHost(t, s.Jumps, 0)
+		t.Bastion, t.ProxyCommand = c.lastJumpHost(t, s.Jumps, 0), s.ProxyCommand
 	}
 	return t
 }
@@ -403,10 +420,10 @@ func (c *Config) lastJumpHost(t Target, jumps []Jump, depth int) *Target {
 		hop.User = localUser()
 	}
 	if len(hop.KeyFiles) == 0 && len(hop.Identities) == 0 {
-		hop.Identities, hop.IdentitiesOnly = t.Identities, t.IdentitiesOnly
+		hop.Identities, hop.IdentitiesOnly, hop.Certificates = t.Identities, t.IdentitiesOnly, t.Certificates
 	}
 	if len(jumps) == 1 {
-		jumps = s.Jumps // the first jump host may have its own ProxyJump
+		jumps, hop.ProxyCommand = s.Jumps, s.ProxyCommand // the first jump host may have its own proxy
 	} else {
 		jumps = jumps[:len(jumps)-1]
 	}

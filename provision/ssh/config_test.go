@@ -52,7 +52,7 @@ Host *
   User everybody
   IdentitiesOnly yes
 `,
-		"config.d/work": "Host shaolin\n  User monk\n  IdentityFile DIR/monk\n  ProxyCommand nc %h %p\n  ProxyJump late\n",
+		"config.d/work": "Host shaolin\n  User monk\n  IdentityFile DIR/monk\n  ProxyCommand \"/opt/a b/tsh\" proxy \"#1\" %n %h:%p\n  ProxyJump late\n  CertificateFile DIR/%n.pub\n  HostKeyAlias other\n",
 	})
 	c, err := ssh.ReadConfig(filepath.Join(dir, "config"))
 	if err != nil {
@@ -69,7 +69,8 @@ Host *
 		{[]string{"wudang"}, ssh.Settings{User: "fromMatch", Identities: []string{everywhere}, IdentitiesOnly: true, Untaken: []string{dir + "/config:13 (Match)"}}},
 		{[]string{"emei"}, ssh.Settings{User: "fromMatch", Port: 23, Identities: []string{everywhere}, IdentitiesOnly: true}},
 		{[]string{"shaolin"}, ssh.Settings{User: "monk", Identities: []string{filepath.Join(dir, "monk"), everywhere}, IdentitiesOnly: true,
-			Untaken: []string{dir + "/config.d/work:4 (ProxyCommand)"}}},
+			ProxyCommand: `"/opt/a b/tsh" proxy "#1" shaolin %h:%p`, Certificates: []string{filepath.Join(dir, "shaolin.pub")},
+			Untaken: []string{dir + "/config.d/work:7 (HostKeyAlias)"}}},
 	} {
 		if diff := cmp.Diff(tt.want, c.Lookup(tt.aliases...), cmpopts.EquateEmpty()); diff != "" {
 			t.Errorf("%s (-want +got)\n%s", tt.aliases, diff)

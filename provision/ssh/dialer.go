@@ -323,10 +323,13 @@ func (d *Dialer) handshake(ctx context.Context, t *Target, via *Client, check fu
 	}
 
 	var raw net.Conn
-	if via == nil {
-		raw, err = new(net.Dialer).DialContext(attempt, "tcp", t.hostPort())
-	} else {
+	switch {
+	case via != nil:
 		raw, err = via.DialContext(attempt, "tcp", t.hostPort())
+	case t.ProxyCommand != "":
+		raw, err = dialProxy(t)
+	default:
+		raw, err = new(net.Dialer).DialContext(attempt, "tcp", t.hostPort())
 	}
 	if err != nil {
 		return nil, fail(dialError(t, op, err), "TCP")
@@ -373,6 +376,9 @@ func (d *Dialer) handshake(ctx context.Context, t *Target, via *Client, check fu
 				e.Offered = append(e.Offered, id.String())
 			}
 			return nil, e
+		case !verified && ctx.Err() == nil && proxyFailure(raw) != "":
+			return nil, &ConnError{Host: t.name(), Op: op, Err: fmt.Errorf("ProxyCommand: %s", proxyFailure(raw)), temporary: true,
+				hint: "check that `ssh` reaches the host. The command can't prompt, so log in to the proxy's service first"}
 		}
 		return nil, fail(&ConnError{
 			Host: t.name(), Op: op, Err: err,

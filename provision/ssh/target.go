@@ -38,6 +38,9 @@ type Target struct {
 	Identities []string
 	// IdentitiesOnly limits the agent's keys to those named in KeyFiles and Identities.
 	IdentitiesOnly bool
+	// Certificates are files with certificates of the login keys. As in ssh, the certificate
+	// KEY-cert.pub of each key file is also used.
+	Certificates []string
 
 	// Set exactly one of KnownHosts and Fingerprint.
 
@@ -52,6 +55,9 @@ type Target struct {
 	// Bastion is the host through which this one is reached, or nil. All hosts
 	// with an equal Bastion share one connection to it.
 	Bastion *Target
+	// ProxyCommand is a shell command whose standard input and output replace the TCP connection. It
+	// may have the tokens %h, %p and %r. It is ignored if Bastion is set.
+	ProxyCommand string
 	// Timeout limits one attempt to connect and authenticate. The default is 15 s.
 	Timeout time.Duration
 	// Untaken lists the lines of the user's SSH configuration that kinstall does not support. If
@@ -105,8 +111,8 @@ func (t *Target) key() string {
 	if t == nil {
 		return ""
 	}
-	return fmt.Sprintf("%q %q %q %q %q %t %t %q %q %s via(%s)", t.name(), t.hostPort(), t.User, t.KeyFiles, t.Identities,
-		t.IdentitiesOnly, t.Agent, t.KnownHosts, t.Fingerprint, t.timeout(), t.Bastion.key())
+	return fmt.Sprintf("%q %q %q %q %q %t %t %q %q %s %q %q via(%s)", t.name(), t.hostPort(), t.User, t.KeyFiles, t.Identities,
+		t.IdentitiesOnly, t.Agent, t.KnownHosts, t.Fingerprint, t.timeout(), t.Certificates, t.ProxyCommand, t.Bastion.key())
 }
 
 // expandHome replaces a leading "~/" with the user's home directory.

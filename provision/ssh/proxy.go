@@ -1,0 +1,69 @@
+package ssh
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// proxyConn is a connection through a ProxyCommand.
+type proxyConn struct {
+	net.Conn
+	stop   func()
+	stderr *output
+}
+
+// dialProxy starts the target's ProxyCommand.
+func dialProxy(t *Target) (net.Conn, error) {
+	syscall.ForkLock.RLock() // no other child process may inherit the sockets
+	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+	if err == nil {
+		syscall.CloseOnExec(pair[0])
+		syscall.CloseOnExec(pair[1])
+	}
+	syscall.ForkLock.RUnlock()
+	if err != nil {
+		return nil, err
+	}
+	ours, theirs := os.NewFile(uintptr(pair[0]), "proxy"), os.NewFile(uintptr(pair[1]), "proxy")
+	defer ours.Close()
+	defer theirs.Close()
+	conn, err := net.FileConn(ours)
+	if err != nil {
+		return nil, err
+	}
+	// The inventory allows no shell syntax in the values of the tokens.
+	_, port, _ := net.SplitHostPort(t.hostPort())
+	command := exec.Command("/bin/sh", "-c", strings.NewReplacer("%%", "%", "%h", t.Address, "%p", port, "%r", t.User).Replace(t.ProxyCommand))
+	p := &proxyConn{Conn: conn, stderr: newErrorOutput("", func(error) {})}
+	command.Stdin, command.Stdout, command.Stderr, command.WaitDelay = theirs, theirs, p.stderr, time.Second
+	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C must not cut the steps that still run
+	if err := command.Start(); err != nil {
+		conn.Close()
+		return nil, fmt.Errorf("ProxyCommand: %w", err)
+	}
+	p.stop = sync.OnceFunc(func() {
+		_ = syscall.Kill(-command.Process.Pid, syscall.SIGKILL)
+		_ = command.Wait()
+	})
+	return p, nil
+}
+
+// Close also ends the command.
+func (p *proxyConn) Close() error {
+	defer p.stop()
+	return p.Conn.Close()
+}
+
+// proxyFailure returns the last error output of a closed connection's ProxyCommand, or "".
+func proxyFailure(conn net.Conn) string {
+	if p, ok := conn.(*proxyConn); ok {
+		return lastLines(p.stderr.Bytes())
+	}
+	return ""
+}
