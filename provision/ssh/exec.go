@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	mathrand "math/rand/v2"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -408,9 +409,12 @@ func (c *Client) notStarted(r *request, label string, stdout, stderr []byte) err
 	if said == "" {
 		said = "no output"
 	}
-	return &ConnError{
-		Host: c.Host(), Op: label,
-		Err:  fmt.Errorf("the login shell of %s did not run sh: %s", c.target.User, said),
-		hint: "the login user needs a shell that runs commands, and env, sh and dd in its PATH",
+	hint := "the login user needs a shell that runs commands, and env, sh and dd in its PATH"
+	if other := otherUser.FindStringSubmatch(said); other != nil {
+		hint = fmt.Sprintf("this image does not allow logins as %s: set user = %q in the inventory's ssh block", c.target.User, other[1])
 	}
+	return &ConnError{Host: c.Host(), Op: label, Err: fmt.Errorf("the login shell of %s did not run sh: %s", c.target.User, said), hint: hint}
 }
+
+// otherUser matches the output of the forced command that cloud-init installs for root.
+var otherUser = regexp.MustCompile(`Please login as the user "([\w.-]+)"`)

@@ -203,9 +203,11 @@ func TestNotStarted(t *testing.T) {
 	for _, tt := range []struct {
 		name, output string
 		code         int
+		hint         string
 	}{
-		{"nologin", "This account is currently not available.\n", 1},
-		{"silent success", "", 0},
+		{"nologin", "This account is currently not available.\n", 1, "needs a shell"},
+		{"silent success", "", 0, "needs a shell"},
+		{"cloud image", "Please login as the user \"ubuntu\" rather than the user \"root\".\n\n", 142, `set user = "ubuntu"`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			s := sshtest.New(t, sshtest.Options{Handler: func(_ string, _ io.Reader, stdout, _ io.Writer) int {
@@ -214,7 +216,7 @@ func TestNotStarted(t *testing.T) {
 			}})
 			_, err := dial(t, s.Target("emei")).Run(t.Context(), ssh.Command{Script: "true"})
 			var e *ssh.ConnError
-			if !errors.As(err, &e) || e.Temporary() || !strings.Contains(err.Error(), strings.TrimSpace(tt.output)) {
+			if !errors.As(err, &e) || e.Temporary() || !strings.Contains(err.Error(), strings.TrimSpace(tt.output)) || !strings.Contains(e.Hint(), tt.hint) {
 				t.Errorf("Run = %v", err)
 			}
 		})
