@@ -57,6 +57,8 @@ func (e *StatusError) Hint() string {
 		return "check that this version exists, or put the file into the mirror"
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusProxyAuthRequired:
 		return "check the credentials and the proxy settings"
+	case http.StatusTooManyRequests:
+		return "the server limits your requests. For a registry such as Docker Hub, run `docker login`, or add a `registry` block with mirrors to the inventory's runtime block"
 	}
 	return ""
 }

@@ -9,8 +9,11 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
+	"path"
 	"strings"
 
+	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
@@ -45,9 +48,16 @@ func (s *Store) pullOnce(ctx context.Context, wanted Image, progress func(done, 
 	if err != nil {
 		return "", err
 	}
-	img, err := remote.Image(ref, append(s.registryOptions(ctx, nil), remote.WithPlatform(platform))...)
+	registry, _, _ := strings.Cut(image, "/")
+	var img v1.Image
+	for _, from := range append(mirrored(ref, s.mirrors[registry]), ref) {
+		if img, err = remote.Image(from, append(s.registryOptions(ctx, nil), remote.WithPlatform(platform))...); err == nil {
+			break
+		}
+	}
 	if err != nil {
-		return "", registryError(image, err)
+		_, unreadable := authn.DefaultKeychain.Resolve(ref.Context())
+		return "", withLoginHint(registryError(image, err), unreadable, "run `docker login "+ref.Context().RegistryStr()+"`, and check that the account may pull this image")
 	}
 	config, err := img.ConfigFile()
 	if err != nil {
@@ -85,6 +95,27 @@ func (s *Store) pullOnce(ctx context.Context, wanted Image, progress func(done, 
 	}
 	writeJSON(recordPath, archived{key, digest})
 	return digest, nil
+}
+
+// mirrored returns the references of an image in the mirrors with these URLs. As for containerd, a
+// URL may have a path below /v2.
+func mirrored(image name.Reference, mirrors []string) []name.Reference {
+	separator := ":"
+	if _, byDigest := image.(name.Digest); byDigest {
+		separator = "@"
+	}
+	var all []name.Reference
+	for _, mirror := range mirrors {
+		at, err := url.Parse(mirror)
+		if err != nil {
+			continue
+		}
+		repository := path.Join(at.Host, strings.TrimPrefix(at.Path+"/", "/v2/"), image.Context().RepositoryStr())
+		if ref, err := name.ParseReference(repository + separator + image.Identifier()); err == nil && ref.Context().RegistryStr() == at.Host {
+			all = append(all, ref)
+		}
+	}
+	return all
 }
 
 // parseImage returns the reference to pull and the image's name in the archive. If image has both a

@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -299,5 +300,44 @@ func TestArchiveTags(t *testing.T) {
 				t.Errorf("tags (-want +got):\n%s%v", diff, err)
 			}
 		})
+	}
+}
+
+func TestPullWithMirrorsAndBrokenLogin(t *testing.T) {
+	config := t.TempDir()
+	if err := os.WriteFile(filepath.Join(config, "config.json"), []byte(`{"credsStore": "uninstalled"}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("DOCKER_CONFIG", config)
+	status := http.StatusTooManyRequests
+	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/v2/" {
+			w.WriteHeader(status)
+		}
+	}))
+	defer origin.Close()
+	image, unused, mirror := strings.TrimPrefix(origin.URL, "http://")+"/pause:3.10.1", newHub(t), newHub(t)
+	mirror.push(t, mirror.host+"/cache/pause:3.10.1", "amd64")
+	pull := func(mirrors ...string) (*Store, string, error) {
+		s := newStore(t, func(c *Config) { c.Mirrors = map[string][]string{origin.Listener.Addr().String(): mirrors} })
+		digest, err := s.pullOnce(t.Context(), Image{image, "amd64"}, nil)
+		return s, digest, err
+	}
+
+	s, digest, err := pull("http://"+unused.host, "http://"+mirror.host+"/v2/cache")
+	if err != nil {
+		t.Fatal(err)
+	}
+	path, err := s.Fetch(t.Context(), pauseAt, digest, nil)
+	if tags, _ := ArchiveTags(path); err != nil || !slices.Equal(tags, []string{image}) {
+		t.Errorf("the mirror's image is named %v (%v)", tags, err)
+	}
+	for code, want := range map[int]string{http.StatusTooManyRequests: "limits your requests", http.StatusForbidden: "docker-credential-uninstalled"} {
+		status = code
+		_, _, err := pull()
+		var hinted interface{ Hint() string }
+		if !errors.As(err, &hinted) || !strings.Contains(hinted.Hint(), want) {
+			t.Errorf("status %d: %v has no hint with %q", code, err, want)
+		}
 	}
 }

@@ -24,11 +24,23 @@ var registryLocation = regexp.MustCompile(`^(.+)/(manifests|blobs)/sha256-([0-9a
 // registryOptions returns the options for a request to a registry. If login is nil, the request
 // uses the credentials of `docker login`.
 func (s *Store) registryOptions(ctx context.Context, login authn.Authenticator) []remote.Option {
-	auth := remote.WithAuthFromKeychain(authn.DefaultKeychain)
+	auth := remote.WithAuthFromKeychain(dockerLogin{})
 	if login != nil {
 		auth = remote.WithAuth(login)
 	}
 	return []remote.Option{remote.WithContext(ctx), remote.WithTransport(httpsOnly{s.transport}), auth}
+}
+
+// dockerLogin provides the credentials of `docker login`. If they can't be read, for example because
+// the program that credsStore names is gone, public images stay available.
+type dockerLogin struct{}
+
+// Resolve implements authn.Keychain.
+func (dockerLogin) Resolve(registry authn.Resource) (authn.Authenticator, error) {
+	if login, err := authn.DefaultKeychain.Resolve(registry); err == nil {
+		return login, nil
+	}
+	return authn.Anonymous, nil
 }
 
 // pullFile downloads a manifest or blob from its registry and returns its digest. The location must

@@ -61,6 +61,8 @@ type Config struct {
 	// archive has in a mirror or directory. If Source is "", these images are pulled from their
 	// registries.
 	Images map[string]Image
+	// Mirrors maps a registry, as image references name it, to the URLs of the mirrors to try first.
+	Mirrors map[string][]string
 	// Transport is the HTTP transport, which New clones. If it is nil, Go's default is used, which
 	// honors HTTPS_PROXY and NO_PROXY.
 	Transport *http.Transport
@@ -94,6 +96,7 @@ type Store struct {
 	backoff   func(try int) time.Duration // returns the delay after a failed attempt; try starts at 1
 	stall     time.Duration               // a transfer fails after this long without data
 	flights   singleflight.Group
+	mirrors   map[string][]string
 	images    map[string]Image
 }
 
@@ -107,9 +110,9 @@ func New(c Config) (*Store, error) {
 	s := &Store{
 		cacheDir: c.CacheDir,
 		pinned:   map[string]string{},
-		images:   c.Images,
-		backoff:  func(try int) time.Duration { return 500 * time.Millisecond << (2 * (try - 1)) }, // 0.5 s, then 2 s
-		stall:    time.Minute,
+		images:   c.Images, mirrors: c.Mirrors,
+		backoff: func(try int) time.Duration { return 500 * time.Millisecond << (2 * (try - 1)) }, // 0.5 s, then 2 s
+		stall:   time.Minute,
 	}
 	if s.cacheDir == "" {
 		base, err := os.UserCacheDir()

@@ -94,7 +94,11 @@ func Releases(ctx context.Context, inv *inventory.Inventory, lock *inventory.Loc
 			unknown = append(unknown, Wanted(r))
 		}
 	}
-	store, err := release.New(release.Config{Source: inv.Artifacts.Source, CAFile: inv.Artifacts.CAFile, Pinned: inv.Artifacts.SHA256, Images: images})
+	mirrors := map[string][]string{}
+	for _, registry := range inv.Runtime.Registries {
+		mirrors[registry.Name] = registry.Mirrors
+	}
+	store, err := release.New(release.Config{Source: inv.Artifacts.Source, CAFile: inv.Artifacts.CAFile, Pinned: inv.Artifacts.SHA256, Images: images, Mirrors: mirrors})
 	if err != nil {
 		return nil, nil, err
 	}
