@@ -25,7 +25,8 @@ func allowRevertFlag() cli.Flag {
 
 // checkoutOf describes the directory of an inventory.
 func checkoutOf(ctx context.Context, inv *inventory.Inventory, varFiles []string) fact.Checkout {
-	inputs := slices.Concat(varFiles, plan.OperatorFiles(inv))
+	parts, _ := inventory.Parts(inv.Path) // loading has reported an error
+	inputs := slices.Concat(parts, varFiles, plan.OperatorFiles(inv))
 	for _, a := range inv.Addons {
 		inputs = append(inputs, addon.Files(a)...)
 	}

@@ -53,6 +53,9 @@ type Lock = lock.Lock
 // LockPath returns the path of an inventory's lock file: lab.lock.hcl for lab.hcl.
 func LockPath(inventoryPath string) string { return lock.Path(inventoryPath) }
 
+// Parts returns the other files of the inventory NAME.hcl, which are NAME.d/*.hcl, sorted by name.
+func Parts(inventoryPath string) ([]string, error) { return schema.Parts(inventoryPath) }
+
 // FormatLock returns a lock file's content.
 func FormatLock(l Lock) []byte { return lock.Format(l) }
 

@@ -53,7 +53,7 @@ type decoder struct {
 	hostsUnknown bool
 }
 
-// Load reads, decodes, completes and validates an inventory and the lock file beside it. It is the
+// Load reads, decodes, completes and validates an inventory, its Parts and its lock file. It is the
 // only entry point that reads an inventory's files.
 //
 // If the diagnostics have errors, the Inventory and the Lock are nil. Otherwise neither is nil, and
@@ -78,7 +78,7 @@ func Load(path string, opts Options) (*Inventory, *Lock, hcl.Diagnostics) {
 	}
 
 	d := &decoder{Decoder: schema.NewDecoder(topLevel(), e, opts.ReadFile, opts.Files), now: opts.Now}
-	body := d.Parse(path)
+	body := d.ParseInventory(path)
 	d.locked = lock.Read(d.Decoder, LockPath(path))
 	var inv *Inventory
 	if body != nil {

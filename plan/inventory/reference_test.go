@@ -82,7 +82,7 @@ func pageOf(name string) string {
 
 const referenceMark = "<!-- Written by the tests of plan/inventory (go test ./plan/inventory -update); don't edit. -->\n\n"
 
-const referenceHead = "# Inventory reference\n\n" + referenceMark + `An inventory is one HCL file. ` + "`kinstall init`" + ` writes a starter file. ` + "`kinstall validate`" + ` checks the file without
+const referenceHead = "# Inventory reference\n\n" + referenceMark + `An inventory is an HCL file, which [other files](../guides/teams.md#several-clusters) may extend. ` + "`kinstall init`" + ` writes a starter file. ` + "`kinstall validate`" + ` checks the file without
 connecting to any host, and ` + "`kinstall validate -resolved`" + ` shows it with every default filled in. Examples are in
 [inventories](../../inventories).
 

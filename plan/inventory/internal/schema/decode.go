@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"reflect"
@@ -123,7 +124,8 @@ func (d *Decoder) Body(b *Block, body *hclsyntax.Body, header hcl.Range, target 
 // SourceOrder returns the attribute names in file order.
 func SourceOrder(attrs hclsyntax.Attributes) []string {
 	return slices.SortedFunc(maps.Keys(attrs), func(a, b string) int {
-		return attrs[a].NameRange.Start.Byte - attrs[b].NameRange.Start.Byte
+		first, second := attrs[a].NameRange, attrs[b].NameRange
+		return cmp.Or(strings.Compare(first.Filename, second.Filename), first.Start.Byte-second.Start.Byte)
 	})
 }
 

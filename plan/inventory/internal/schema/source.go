@@ -8,8 +8,10 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 
@@ -31,6 +33,22 @@ func ReadFile(path string) ([]byte, error) {
 	}
 	defer file.Close()
 	return io.ReadAll(io.LimitReader(file, MaxSource+1))
+}
+
+// Parts returns the other files of the inventory NAME.hcl, which are NAME.d/*.hcl, sorted by name.
+func Parts(path string) ([]string, error) {
+	dir := strings.TrimSuffix(path, ".hcl") + ".d"
+	if _, err := os.Lstat(dir); err != nil {
+		return nil, nil //nolint:nilerr // it is optional; a broken link to it is an error below
+	}
+	entries, err := os.ReadDir(dir)
+	var parts []string
+	for _, entry := range entries {
+		if name := entry.Name(); filepath.Ext(name) == ".hcl" && name[0] != '.' {
+			parts = append(parts, filepath.Join(dir, name))
+		}
+	}
+	return parts, err
 }
 
 // Parse reads and parses an HCL file. It returns nil if it reported an error.
