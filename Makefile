@@ -128,6 +128,14 @@ test-addons: build ## test add-ons, custom steps, bundles and mirror hosts; requ
 	$(E2E) -run '^TestAddons' ./provision
 	$(E2E) -run '^Test(Addons.*|ReadyAddons|Steps|Offline.*|LargeSite)$$' ./e2e
 
+RECIPE_PROGRAMS := $(CACHE)/tools/conda-1
+
+.PHONY: test-recipes
+test-recipes: export KINSTALL_TESTS = recipes
+test-recipes: ## test inventories with the real sops and OpenTofu; requires micromamba (2 minutes)
+	[ -x '$(RECIPE_PROGRAMS)/bin/tofu' ] || micromamba create --yes --quiet --prefix '$(RECIPE_PROGRAMS)' --channel conda-forge go-sops=3.13.1 opentofu=1.11.5
+	export PATH="$$PATH:$(RECIPE_PROGRAMS)/bin"; $(E2E) -run '^TestRecipe' ./cmd/kinstall
+
 .PHONY: test-earlier
 test-earlier: export KINSTALL_TESTS = earlier
 test-earlier: build ## test taking over and upgrading clusters that earlier versions of kinstall installed (15 minutes)
@@ -176,7 +184,7 @@ test-conformance: build ## run the Kubernetes conformance tests on the inventory
 	$(E2E) -run '^TestConformance$$' ./e2e
 
 .PHONY: test-all
-test-all: test test-networks test-changes test-access test-operations test-addons test-earlier test-packages test-distributions test-states test-availability test-examples test-vm test-import test-faults ## run all of the tests above, and test-faults (9 hours)
+test-all: test test-networks test-changes test-access test-operations test-addons test-recipes test-earlier test-packages test-distributions test-states test-availability test-examples test-vm test-import test-faults ## run all of the tests above, and test-faults (9 hours)
 
 .PHONY: test-faults
 test-faults: ## inject a kill, disconnect, power failure, full disk or lost lock between any two script commands, then apply again; updates docs/concepts/reliability.md (30 minutes)

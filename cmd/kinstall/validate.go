@@ -8,6 +8,7 @@ import (
 	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/cmd/internal/pipeline"
 	"github.com/kinstall/kinstall/internal/english"
+	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
@@ -68,7 +69,7 @@ func (a *app) validate(c *cli.Context) error {
 		return err
 	}
 	if c.Bool("resolved") {
-		return a.print(string(inventory.Resolved(inv)))
+		return a.print(redact.Declared(string(inventory.Resolved(inv))))
 	}
 	if !inv.Kubernetes() {
 		return a.print(fmt.Sprintf("%s is valid: cluster %s without Kubernetes, %s with %s.\n", c.Args().First(), inv.Cluster.Name, english.Count(len(inv.Hosts), "host"), inv.Runtime.Kind))

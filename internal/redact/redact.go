@@ -48,16 +48,20 @@ type hider struct {
 }
 
 func (s Set) hider(hide func(name, value string, v verdict) string) hider {
-	return hider{slices.SortedFunc(maps.Keys(s), func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(a, b)) }), hide}
+	return hider{s.longestFirst(), hide}
+}
+
+func (s Set) longestFirst() []string {
+	return slices.SortedFunc(maps.Keys(s), func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(a, b)) })
 }
 
 func sensitive(string, string, verdict) string { return Sensitive }
 
 // knownIn hides the known secrets that have at least the given length, also in the form that %q
-// prints. It hides a shorter secret only if it is the whole text.
+// prints. It hides a shorter secret only if it is the whole text, or declared.
 func (h hider) knownIn(text string, length int) string {
-	for _, known := range h.known {
-		if len(known) < length && text != known {
+	for i, known := range slices.Concat(h.known, declaredForms()) {
+		if i < len(h.known) && len(known) < length && text != known {
 			continue
 		}
 		quoted := strconv.Quote(known)

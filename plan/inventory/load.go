@@ -29,6 +29,11 @@ type Options struct {
 	// ReadFile reads the inventory and all files that it refers to. If it is nil, the package's
 	// ReadFile is used.
 	ReadFile func(path string) ([]byte, error)
+	// Encrypted, if not nil, reports whether ReadFile has decrypted a file.
+	Encrypted func(path string) bool
+	// Sensitive, if not nil, receives each string in the value of a sensitive variable. The caller
+	// must hide these strings, also in the diagnostics.
+	Sensitive func(string)
 	// HomeDir replaces "~" in paths. If it is "", os.UserHomeDir is used.
 	HomeDir string
 	// Files, if not nil, receives every parsed source file, keyed by its name in diagnostics. Pass
@@ -61,6 +66,12 @@ type decoder struct {
 func Load(path string, opts Options) (*Inventory, *Lock, hcl.Diagnostics) {
 	if opts.ReadFile == nil {
 		opts.ReadFile = ReadFile
+	}
+	if opts.Encrypted == nil {
+		opts.Encrypted = func(string) bool { return false }
+	}
+	if opts.Sensitive == nil {
+		opts.Sensitive = func(string) {}
 	}
 	if opts.Files == nil {
 		opts.Files = make(map[string]*hcl.File)
@@ -96,7 +107,7 @@ func Load(path string, opts Options) (*Inventory, *Lock, hcl.Diagnostics) {
 func (d *decoder) inventory(path string, body *hclsyntax.Body, opts Options) *Inventory {
 	inv := &Inventory{Path: path, Dir: d.Env.Dir}
 	root := d.Root
-	sc := d.ScopeOf(body, schema.Inputs{Vars: opts.Vars, VarFiles: opts.VarFiles, Env: opts.Env})
+	sc := d.ScopeOf(body, schema.Inputs{Vars: opts.Vars, VarFiles: opts.VarFiles, Env: opts.Env, Encrypted: opts.Encrypted, Sensitive: opts.Sensitive})
 	for _, name := range schema.SourceOrder(body.Attributes) {
 		d.Report(d.UnknownAttributeIn(root, body.Attributes[name]))
 	}

@@ -222,7 +222,7 @@ func mutableSettings() []ChangeRule {
 		rules("pool", "name labels batch"),
 		noted("host", "pool", "the plan checks each setting that the host gets from its new pool"),
 		rules("host", "hostname address_v6 labels tunnel_address"),
-		rules("variable", "name type default description"),
+		rules("variable", "name type default description sensitive"),
 		rules("variable.validation", "condition error_message"),
 	)
 }

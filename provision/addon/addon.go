@@ -23,6 +23,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/provision/chart"
 	"github.com/kinstall/kinstall/provision/internal/helm"
+	"github.com/kinstall/kinstall/provision/internal/sops"
 	"github.com/kinstall/kinstall/provision/release"
 )
 
@@ -117,8 +118,19 @@ func Read(ctx context.Context, a *inventory.Addon, manifest, kubernetes string, 
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		return nil, refuse(a, source, "List its subfolders individually.", errors.New("the folder has no .yaml, .yml or .json file"))
 	}
-	return inventory.ReadFile(path)
+	content, err := inventory.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	if content, err = Decrypt(path, content); err != nil {
+		return nil, fmt.Errorf("%s: %w", source, err)
+	}
+	return content, nil
 }
+
+// Decrypt returns the plaintext of a file that is encrypted with SOPS. It returns any other content
+// unchanged.
+func Decrypt(path string, content []byte) ([]byte, error) { return sops.Decrypt(path, content) }
 
 // chartLayer is the media type of a chart in a registry (https://helm.sh/docs/topics/registries/).
 const chartLayer = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
@@ -180,10 +192,11 @@ type recordingDisk struct {
 
 func (d *recordingDisk) ReadFile(path string) ([]byte, error) {
 	content, err := d.FileSystem.ReadFile(path)
-	if err == nil {
-		d.read = append(d.read, path)
+	if err != nil {
+		return nil, err
 	}
-	return content, err
+	d.read = append(d.read, path)
+	return Decrypt(path, content)
 }
 
 // Files returns the local files of an add-on's chart, values and kustomizations. The list may be

@@ -3,11 +3,13 @@
 package pipeline
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
+	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/saved"
@@ -44,6 +47,7 @@ type Loaded struct {
 // Read loads an inventory. The caller must print or check the diagnostics.
 func (b Backend) Read(r Request, environ []string, now time.Time) *Loaded {
 	l := &Loaded{Files: map[string]*hcl.File{}}
+	encrypted := map[string]bool{}
 	read := func(path string) ([]byte, error) {
 		if r.Lock != nil && path == inventory.LockPath(r.File) {
 			return r.Lock()
@@ -53,9 +57,18 @@ func (b Backend) Read(r Request, environ []string, now time.Time) *Loaded {
 			l.Paths = append(l.Paths, path)
 			l.Sources = append(l.Sources, saved.Source{Name: NameFrom(filepath.Dir(r.File), path), Content: content})
 		}
-		return content, err
+		if err != nil || !slices.Contains(r.VarFiles, path) {
+			return content, err
+		}
+		plain, err := addon.Decrypt(path, content)
+		encrypted[path] = !bytes.Equal(plain, content)
+		return plain, err
 	}
-	l.Inventory, l.Lock, l.Diags = b.Load(r.File, inventory.Options{Vars: r.Vars, VarFiles: r.VarFiles, Env: environ, Files: l.Files, ReadFile: read, Availability: r.Availability, Now: now})
+	l.Inventory, l.Lock, l.Diags = b.Load(r.File, inventory.Options{
+		Vars: r.Vars, VarFiles: r.VarFiles, Env: environ, Files: l.Files, ReadFile: read, Availability: r.Availability, Now: now,
+		Encrypted: func(path string) bool { return encrypted[path] }, Sensitive: redact.Declare,
+	})
+	maps.DeleteFunc(l.Files, func(path string, _ *hcl.File) bool { return encrypted[path] }) // diagnostics must not quote them
 	if l.Inventory != nil {
 		l.Inventory.Artifacts.Source = cmp.Or(r.Source, l.Inventory.Artifacts.Source)
 		for _, each := range l.Inventory.Addons {

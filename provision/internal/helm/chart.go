@@ -26,6 +26,7 @@ import (
 
 	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/provision/internal/sops"
 )
 
 // Chart is the Helm chart of an add-on, together with the add-on's values. It holds the chart's
@@ -141,6 +142,9 @@ func valuesOf(a *inventory.Addon, chartName string) ([]byte, error) {
 	}
 	for _, file := range a.ValuesFiles {
 		text, err := inventory.ReadFile(file)
+		if err == nil {
+			text, err = sops.Decrypt(file, text)
+		}
 		if err == nil {
 			err = add(text)
 		}

@@ -76,7 +76,7 @@ func (p printer) diagnostic(files map[string]*hcl.File, diag *hcl.Diagnostic) {
 	}
 	p.paragraph("  ", 0, redact.Set(nil).Text(diag.Detail))
 	if hint := Hint(diag); hint != "" {
-		p.paragraph("  "+p.paint(cyan, "Hint:")+" ", len("Hint: "), hint)
+		p.paragraph("  "+p.paint(cyan, "Hint:")+" ", len("Hint: "), redact.Declared(hint))
 	}
 	p.out.WriteByte('\n')
 }
@@ -274,7 +274,7 @@ type JSONPos struct {
 func JSONDiagnostics(diags hcl.Diagnostics) []JSONDiagnostic {
 	list := make([]JSONDiagnostic, 0, len(diags))
 	for _, diag := range diags {
-		j := JSONDiagnostic{Severity: "error", Summary: diag.Summary, Detail: redact.Set(nil).Text(diag.Detail), Hint: Hint(diag)}
+		j := JSONDiagnostic{Severity: "error", Summary: diag.Summary, Detail: redact.Set(nil).Text(diag.Detail), Hint: redact.Declared(Hint(diag))}
 		if diag.Severity == hcl.DiagWarning {
 			j.Severity = "warning"
 		}
@@ -302,7 +302,7 @@ func WriteDiagnosticsJSON(w io.Writer, diags hcl.Diagnostics) error {
 }
 
 // Quote truncates and escapes user input so that it fits on one line.
-func Quote(s string) string { return strconv.Quote(Shortened(s, 80)) }
+func Quote(s string) string { return strconv.Quote(Shortened(redact.Declared(s), 80)) }
 
 // TypeName describes an HCL type for messages, such as "a list".
 func TypeName(t cty.Type) string {

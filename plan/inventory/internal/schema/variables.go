@@ -24,6 +24,10 @@ const EnvironmentPrefix = "KINSTALL_VAR_"
 type Inputs struct {
 	Vars          map[string]string
 	VarFiles, Env []string
+	// Encrypted reports whether a variables file is encrypted, which makes its variables sensitive.
+	Encrypted func(path string) bool
+	// Sensitive receives each string in the value of a sensitive variable.
+	Sensitive func(string)
 }
 
 // VariableBlock returns the schema of a `variable` block. The schema is used only for documentation
@@ -52,6 +56,8 @@ func VariableBlock() *Block {
 				Doc: "The value when none is given. Without a default, a value must be given.", Example: `3`},
 			{Name: "description", Kind: Kind{Name: "string"},
 				Doc: "The purpose of the variable.", Example: `"How many workers to have"`},
+			{Name: "sensitive", Kind: Kind{Name: "bool"},
+				Doc: "If `true`, the variable's strings are [hidden](../concepts/security.md#secrets-in-git) in all output.", Example: `true`},
 		},
 		Blocks: []*Block{{
 			Name: "validation",
@@ -74,6 +80,7 @@ type variable struct {
 	defaults    *typeexpr.Defaults
 	fallback    *cty.Value
 	validations []*hclsyntax.Block
+	sensitive   bool
 	broken      bool // true if an error was reported for the variable's block
 	misspelt    bool // true if the block has an unknown attribute that looks like a misspelling of `default`
 }
@@ -90,7 +97,19 @@ type given struct {
 func (d *Decoder) ScopeOf(body *hclsyntax.Body, opts Inputs) Scope {
 	sc := Scope{Ctx: &hcl.EvalContext{Functions: d.functions()}}
 	variables := d.variables(body, sc)
-	values := d.variableValues(variables, d.givenValues(variables, opts))
+	inputs := d.givenValues(variables, opts)
+	for _, v := range variables { // before any error can quote a value
+		if g := inputs[v.name]; v.sensitive || opts.Encrypted(g.rng.Filename) {
+			v.sensitive = true
+			eachString(opts.Sensitive, new(cty.StringVal(g.text)), g.value, v.fallback)
+		}
+	}
+	values := d.variableValues(variables, inputs)
+	for _, v := range variables {
+		if v.sensitive {
+			eachString(opts.Sensitive, new(values[v.name]))
+		}
+	}
 	sc.vars = slices.Sorted(maps.Keys(values))
 	sc.Ctx.Variables = map[string]cty.Value{"var": cty.ObjectVal(values)}
 	for _, v := range variables {
@@ -100,6 +119,20 @@ func (d *Decoder) ScopeOf(body *hclsyntax.Body, opts Inputs) Scope {
 	}
 	d.locals(body, &sc)
 	return sc
+}
+
+// eachString visits the strings in values, which may be nil.
+func eachString(visit func(string), values ...*cty.Value) {
+	for _, value := range values {
+		if value == nil {
+			continue
+		}
+		for _, v := range cty.DeepValues(*value) {
+			if v.IsKnown() && !v.IsNull() && v.Type() == cty.String {
+				visit(v.AsString())
+			}
+		}
+	}
 }
 
 func (d *Decoder) variables(body *hclsyntax.Body, sc Scope) []*variable {
@@ -129,6 +162,13 @@ func (d *Decoder) variable(v *variable, schema *Block, blk *hclsyntax.Block, sc 
 		if _, ok := schema.Attr(name); !ok {
 			d.Report(d.UnknownAttributeIn(schema, blk.Body.Attributes[name]))
 			v.misspelt = v.misspelt || spelling.Nearest(name, schema.attrNames()) == "default"
+		}
+	}
+	if a := blk.Body.Attributes["sensitive"]; a != nil {
+		v.sensitive = true // also if the value is invalid
+		if value, ok := d.Eval(a.Expr, sc); ok && !value.IsNull() {
+			d.Src[&v.sensitive] = problem.Origin{Range: a.Expr.Range()}
+			d.Store(Boolean(), value, &v.sensitive)
 		}
 	}
 	typed := false

@@ -13,7 +13,7 @@ variable "c" {
 
 variable "d" {
   default   = 1
-  sensitive = true
+  ephemeral = true
 
   validation {
     condition     = var.d
