@@ -77,6 +77,8 @@ var dnfCauses = []cause{
 		text: "$1 is hidden by a module's stream", hint: "sudo dnf module list shows the streams; enable one that has the package, and apply again. sudo dnf module reset MODULE discards the chosen stream, so later updates may change its packages' versions"},
 	{pattern: regexp.MustCompile(`All matches were filtered out by exclude filtering for argument: (\S+)`),
 		text: "excluded on this host: $1", hint: "check `exclude` in /etc/dnf/dnf.conf and /etc/yum.repos.d, and sudo dnf versionlock list"},
+	{pattern: regexp.MustCompile(`No match for argument: (kernel-\S+)`),
+		text: "no repository has $1, which matches the running kernel", hint: "sudo dnf install --best kernel kernel-modules-extra installs the current kernel; reboot, and apply again", sources: true},
 	{pattern: regexp.MustCompile(`No match for argument: (\S+)`),
 		text: "no repository has $1", hint: "add a repository that provides it to /etc/yum.repos.d, or install it manually, and apply again", sources: true},
 	{pattern: regexp.MustCompile(`At least (\d+MB) more space needed on the (\S+) filesystem`),

@@ -2,9 +2,10 @@
 // queries into a POSIX sh script and parses the script's output.
 //
 // Script is pure. The generated script runs as root with sh, from standard input or a file. It is
-// read-only: it writes no file, loads no module and leaves no process behind. Its only network
-// traffic is pings to other hosts, a duplicate address check before installation, and connections
-// from a pod's network namespace to the cluster's services and other pods.
+// read-only: it leaves no file, loads no module and leaves no process behind. Its only network
+// traffic is pings to other hosts, a duplicate address check and a query to the package
+// repositories before installation, and connections from a pod's network namespace to the cluster's
+// services and other pods.
 //
 // Answers are framed by length and end with a sentinel that counts them, so Parse returns either a
 // complete fact.Set or an error. Truncated output, an unanswered query and an unreadable file are

@@ -23,7 +23,7 @@ var checks = []Check{
 	ByInventory(checkDisk), ByInventory(CheckPorts), ByInventory(CheckNginxSite), ByInventory(CheckOwner), ByInventory(CheckRuntime), ByInventory(CheckKernel),
 	ByInventory(CheckOpenVSwitch), ByInventory(checkUDPPorts), CheckLink, ByInventory(CheckMTU), checkPath, ByInventory(checkDuplicate),
 	checkAddresses, checkOverrides, checkPackages,
-	ByInventory(checkCgroups), checkContainerdImport,
+	ByInventory(checkCgroups), checkContainerdImport, ByInventory(checkMemory),
 }
 
 // ByInventory converts a function that takes the inventory, instead of the whole plan, to a Check.
@@ -57,6 +57,7 @@ func HostRisks(p *model.Index, observed model.Observed, unreachable map[string]e
 		if host, ok := p.Host(name); ok && unreachable[name] == nil {
 			risks = append(risks, CheckConditions(p, host, observed.Hosts[name], true)...)
 			risks = append(risks, containerdRisks(p, host, observed.Hosts[name])...)
+			risks = append(risks, capacityRisks(host, observed.Hosts[name])...)
 		}
 	}
 	return append(risks, UntestedSystems(p, observed, unreachable)...)
