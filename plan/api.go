@@ -45,6 +45,9 @@ type WorkloadEffect = workload.Effect
 // Reversibility says whether a minor upgrade can be undone.
 type Reversibility = upgrade.Reversibility
 
+// SourceTest finds out whether the network between two hosts drops packets from a pod's address.
+type SourceTest = preflight.SourceTest
+
 // Departure is a host that is being removed from the cluster.
 type Departure = model.Departure
 

@@ -9,6 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/health"
 	"github.com/kinstall/kinstall/plan/internal/keys"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -67,6 +68,9 @@ func (p *Plan) StoredQueries(observed Observed) []fact.Query {
 func (p *Plan) LaterQueries(o Observed) []fact.Query {
 	return p.planner().LaterQueries(model.View{Plan: p.index(), Observed: o, Leaving: p.Departures(o)})
 }
+
+// SourceTests returns the tests of the network between new hosts. Call it after they were observed.
+func (p *Plan) SourceTests(o Observed) []SourceTest { return preflight.SourceTests(p.index(), o) }
 
 // HistoryQueries returns the query that reads the snapshot counters from etcd. It returns nil if no
 // host has a counter to compare them with.

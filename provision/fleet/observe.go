@@ -18,10 +18,10 @@ import (
 // parallelParses limits how many hosts' probe outputs are parsed concurrently.
 const parallelParses = 2
 
-// Observe collects the facts that a plan needs, with one connection and one command per host. If a
-// host is unreachable or exceeds Deadlines.Observe, its error is stored in the result. Observe
-// itself fails in only two cases: ctx is done, or another run has locked a host that is being
-// removed.
+// Observe collects the facts that a plan needs, with one connection and one command per host. New
+// hosts also test the network between them. If a host is unreachable or exceeds Deadlines.Observe,
+// its error is stored in the result. Observe itself fails in only two cases: ctx is done, or another
+// run has locked a host that is being removed.
 func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error) {
 	defer f.logSlowHosts()()
 	observed := plan.Observed{Hosts: map[string]plan.Observation{}, Elsewhere: map[string]plan.Observation{}}
@@ -38,6 +38,9 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 	}
 	if p.CheckPKI(observed) != nil {
 		return observed, nil // etcd and the API would reject kinstall's certificates
+	}
+	for _, t := range f.DroppedSources(ctx, p.SourceTests(observed)) {
+		t.RecordDropped(observed)
 	}
 	leaving := p.Departures(observed)
 	if err := f.observeLeaving(ctx, p, &observed, leaving); err != nil {

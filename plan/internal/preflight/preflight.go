@@ -23,7 +23,7 @@ var checks = []Check{
 	ByInventory(checkDisk), ByInventory(CheckPorts), ByInventory(CheckNginxSite), ByInventory(CheckOwner), ByInventory(CheckRuntime), ByInventory(CheckKernel),
 	ByInventory(CheckOpenVSwitch), ByInventory(checkUDPPorts), CheckLink, ByInventory(CheckMTU), checkPath, ByInventory(checkDuplicate),
 	checkAddresses, checkOverrides, checkPackages,
-	ByInventory(checkCgroups), checkContainerdImport, ByInventory(checkMemory),
+	ByInventory(checkCgroups), checkContainerdImport, ByInventory(checkMemory), ByInventory(checkSource),
 }
 
 // ByInventory converts a function that takes the inventory, instead of the whole plan, to a Check.

@@ -1,0 +1,19 @@
+# The receiver counts ICMP address mask requests (type 17). Nothing else sends them,
+# and Linux counts them without an answer.
+count() {
+	awk '$1 == "IcmpMsg:" { for (i = 2; i <= NF; i++) { if (name[i] == "InType17") n = $i; name[i] = $i } } END { print n + 0 }' /proc/net/snmp
+}
+
+# expect ADDRESS POD fails if the host itself might drop a packet from POD.
+expect() {
+	if { nft list ruleset || :; iptables-save || :; iptables-legacy-save || :; } 2>/dev/null | grep -i -w -e drop -e reject >/dev/null; then exit 1; fi
+	ip route get "$1" from "$2" iif "$(ip -o addr show to "$1" | awk 'NR == 1 { print $2 }')" >/dev/null || exit 1
+	count
+}
+
+# send PACKET... sends IP packets, given in hexadecimal, through a raw socket.
+send() {
+	perl -e 'socket(S, 2, 3, 255) or die; for (@ARGV) { $p = pack("H*", $_); send(S, $p, 0, pack("S n a4 x8", 2, 0, substr($p, 16, 4))) or die }' "$@" ||
+		python3 -B -c 'import socket, sys
+for p in map(bytes.fromhex, sys.argv[1:]): socket.socket(2, 3, 255).sendto(p, (socket.inet_ntoa(p[16:20]), 0))' "$@"
+}
