@@ -6,12 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 
@@ -57,11 +55,7 @@ kubeadm or deletes kubeadm's files. See docs/guides/migrate-from-kubeadm.md.`,
 			&cli.StringFlag{Name: "out", Usage: "`FILE` the inventory to write (default " + starterFile + ")"},
 			&cli.StringFlag{Name: "settings", Usage: "`FILE` inventory blocks to merge into the result, such as ssh and artifacts"},
 			&cli.StringSliceFlag{Name: "ignore", Usage: "`ID,…` accept these findings of an earlier run; can be repeated"},
-			&cli.StringFlag{Name: "ssh-key", Usage: "`FILE` private key for the login (default: the SSH agent, or your default keys)"},
-			&cli.StringFlag{Name: "known-hosts", Usage: "`FILE` file of host keys (default ~/.ssh/known_hosts)"},
-			&cli.StringFlag{Name: "bastion", Usage: "`[USER@]HOST[:PORT]` connect through this jump host"},
-			parallelismFlag(), trustFlag(), noColorFlag(),
-		}, becomeFlags(), takeoverFlags()),
+		}, loginFlags(), takeoverFlags()),
 		Action: a.importCluster,
 	}
 }
@@ -110,24 +104,9 @@ func (a *app) importSettings(c *cli.Context) (*convert.Settings, error) {
 	if c.NArg() != 1 {
 		return nil, exit.Usage("for example: kinstall import root@10.0.0.11", "kinstall import: expected one control-plane node, got %d arguments", c.NArg())
 	}
-	login, err := parseLogin(c.Args().First())
+	login, err := sshLoginOf(c, c.Args().First())
 	if err != nil {
 		return nil, err
-	}
-	if c.IsSet("bastion") {
-		bastion, err := parseLogin(c.String("bastion"))
-		if err != nil {
-			return nil, err
-		}
-		login.Bastion = &bastion
-	}
-	// Relative paths in an inventory start at the inventory, and not at the working directory.
-	for flag, field := range map[string]*string{"ssh-key": &login.KeyFile, "known-hosts": &login.KnownHosts} {
-		if *field = c.String(flag); *field != "" && !strings.HasPrefix(*field, "~/") {
-			if *field, err = filepath.Abs(*field); err != nil {
-				return nil, err
-			}
-		}
 	}
 	name, content := c.String("settings"), []byte(nil)
 	if name != "" {
@@ -137,24 +116,6 @@ func (a *app) importSettings(c *cli.Context) (*convert.Settings, error) {
 	}
 	settings, diags := convert.ParseSettings(name, content, login)
 	return settings, a.diagnose(c, map[string]*hcl.File{name: {Bytes: content}}, diags)
-}
-
-func parseLogin(text string) (convert.Login, error) {
-	login := convert.Login{Address: text}
-	if i := strings.LastIndexByte(text, '@'); i >= 0 {
-		login.User, login.Address = text[:i], text[i+1:]
-	}
-	var port uint64 = 22
-	if host, portText, err := net.SplitHostPort(login.Address); err == nil {
-		if port, err = strconv.ParseUint(portText, 10, 16); err != nil {
-			port = 0
-		}
-		login.Address, login.Port = host, int(port)
-	}
-	if login.Address = strings.Trim(login.Address, "[]"); login.Address == "" || port == 0 {
-		return login, exit.Usage("for example: root@10.0.0.11 or debian@cp1.example.com:2222", "kinstall import: %q is not [USER@]HOST[:PORT]", text)
-	}
-	return login, nil
 }
 
 // readKubeadm connects to all nodes, and converts the cluster.
@@ -175,7 +136,7 @@ func (a *app) readKubeadm(c *cli.Context, file string, settings *convert.Setting
 		_ = dialer.Close()
 	}()
 	connect := func(ctx context.Context, name string, address netip.Addr) (discover.Connection, error) {
-		host, err := a.importedHost(file, settings.Connection(name))
+		host, err := a.loginHost(file, settings.Connection(name))
 		if err != nil {
 			return nil, err
 		}
@@ -192,26 +153,6 @@ func (a *app) readKubeadm(c *cli.Context, file string, settings *convert.Setting
 	}
 	defer a.Status("Reading the cluster …")()
 	return discover.Reader{Connect: connect, Settings: settings, Parallelism: cmp.Or(c.Int("parallelism"), fleet.DefaultParallelism)}.Read(c.Context)
-}
-
-// importedHost loads an inventory that has one host, as if its text were in file.
-func (a *app) importedHost(file string, text []byte) (inventory.Host, error) {
-	inv, _, diags := inventory.Load(file, inventory.Options{Env: a.Environ, ReadFile: func(path string) ([]byte, error) {
-		if path == file {
-			return text, nil
-		}
-		return inventory.ReadFile(path)
-	}})
-	if inv != nil {
-		return inv.Hosts[0], nil
-	}
-	var problems []string
-	for _, d := range diags {
-		if d.Severity == hcl.DiagError {
-			problems = append(problems, d.Summary+": "+d.Detail)
-		}
-	}
-	return inventory.Host{}, exit.Usage("check the command line, and the ssh blocks of the -settings file", "the SSH settings are invalid:\n%s", strings.Join(problems, "\n"))
 }
 
 // reportFindings lists the findings that the user has not accepted, and fails if there are any.
