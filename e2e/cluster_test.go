@@ -35,6 +35,7 @@ func TestCluster(t *testing.T) {
 	tell(t, []chapter{
 		{"a plan changes nothing", told(planChangesNothing)},
 		{"a network that drops pod addresses is found", told(droppedPodAddresses)},
+		{"init writes an inventory that fits the machines", told(initFits)},
 		{"preflight checks report leftovers and how to remove them", told(earlierLife)},
 		{"the plan names another installer's static pod", told(foreignManifest)},
 		{"bare machines become a cluster", told(fromBare)},

@@ -2,8 +2,14 @@ package e2e
 
 import (
 	"context"
+	"errors"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/plan"
 )
@@ -28,5 +34,55 @@ func droppedPodAddresses(t *testing.T, w *world) {
 	problems := w.problems(t)
 	if len(problems) != len(nodes) || slices.ContainsFunc(problems, func(p plan.Problem) bool { return p.Code != "pod-addresses-dropped" }) {
 		t.Errorf("problems: %+v", problems)
+	}
+}
+
+// init runs `kinstall init` for machines, with the lab's SSH key and known_hosts in ~/.ssh. The lab's
+// own settings come from a second file. It returns the inventory's text.
+func (w *world) init(t *testing.T, file string, logins ...string) string {
+	t.Helper()
+	home := t.TempDir()
+	settings := overlay(t, "testdata/examples.hcl", operatorPart, containersPart, nodesPart)
+	for path, content := range map[string][]byte{
+		filepath.Join(home, ".ssh", "id_ed25519"):                       must(os.ReadFile(filepath.Join(w.lab.OperatorDir(), "id_ed25519"))),
+		filepath.Join(home, ".ssh", "known_hosts"):                      must(os.ReadFile(filepath.Join(w.lab.OperatorDir(), "known_hosts"))),
+		filepath.Join(strings.TrimSuffix(file, ".hcl")+".d", "lab.hcl"): settings,
+	} {
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, content, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	r := w.exec(t, append([]string{"env", "HOME=" + home, w.kinstall, "init", "-out", file}, logins...)...)
+	if r.code != 0 {
+		t.Fatal(r)
+	}
+	t.Logf("init took %s", r.elapsed)
+	return string(must(os.ReadFile(file)))
+}
+
+// initFits checks that the plan finds no problem with the proposal, whichever network the machines
+// are on.
+func initFits(t *testing.T, w *world) {
+	before := w.ssh(t, "emei", listing)
+	for _, network := range []string{"routes", "flannel"} {
+		if network == "flannel" {
+			w.dropForeignSources(t)
+		}
+		proposed := *w
+		proposed.inventory = filepath.Join(t.TempDir(), "inventory.hcl")
+		if err := os.Symlink(filepath.Join(w.dir, toolboxFile), filepath.Join(filepath.Dir(proposed.inventory), toolboxFile)); err != nil {
+			t.Fatal(err)
+		}
+		text := w.init(t, proposed.inventory, "operator@10.88.0.11", "operator@10.88.0.12", "operator@10.88.0.13", "operator@10.88.0.14")
+		if !strings.Contains(text, `network "`+network+`"`) || !strings.Contains(text, `host "wudang"`) {
+			t.Errorf("want the network %s and the machines' names:\n%s", network, text)
+		}
+		proposed.edit(t, "policies = true", "") // this test does not build kube-router
+		if problems := proposed.problems(t); len(problems) > 0 {
+			t.Errorf("%+v\n%s", problems, text)
+		}
+	}
+	if diff := cmp.Diff(before, w.ssh(t, "emei", listing)); diff != "" {
+		t.Errorf("init changed a machine:\n%s", diff)
 	}
 }

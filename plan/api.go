@@ -433,3 +433,12 @@ func RenewsCertificates(host fact.Set) bool {
 	_, has := host.Host.State.Record(string(layout.UnitID(layout.RenewalTimer)))
 	return has
 }
+
+// SourceRing makes each of the first hosts send to the next one.
+func SourceRing(senders []SourceTest) []SourceTest { return preflight.SourceRing(senders) }
+
+// PolicyQueries returns the queries for PolicyProblems.
+func PolicyQueries() []fact.Query { return preflight.PolicyQueries() }
+
+// PolicyProblems returns the problems that network policies would have on a new node.
+func PolicyProblems(facts fact.Set) []Problem { return preflight.PolicyProblems(facts) }

@@ -1,14 +1,28 @@
 package main
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
+	"net"
+	"net/netip"
 	"os"
+	"slices"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/kinstall/kinstall/cmd/internal/exit"
+	"github.com/kinstall/kinstall/cmd/internal/kubeadm/convert"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
+	"github.com/kinstall/kinstall/cmd/internal/starter"
+	"github.com/kinstall/kinstall/internal/english"
+	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/render"
+	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/localfile"
+	"github.com/kinstall/kinstall/provision/ssh"
 )
 
 // starterFile is the default file name for init.
@@ -16,30 +30,167 @@ const starterFile = "inventory.hcl"
 
 func (a *app) initCommand() *cli.Command {
 	return &cli.Command{
-		Name: "init", ArgsUsage: "[FILE]",
-		Usage: "create a starter inventory",
+		Name: "init", ArgsUsage: "[USER@]HOST[:PORT]... | [FILE]",
+		Usage: "write an inventory that fits your machines",
 		Description: `
-Create a starter inventory, with comments that explain the settings. FILE
-defaults to inventory.hcl. An existing file is never overwritten.`,
+Connect to the machines, and write an inventory with their names and addresses,
+and with a pod network that works between them. No machine is changed, and an
+existing file is never overwritten. The first machines become the control plane.
+
+Without hosts, write a commented example to FILE (default inventory.hcl). A
+single argument is a host if it is an IP address, has a user or a port, or
+comes with a flag.`,
 		UsageText: `
-  kinstall init
-  kinstall init lab.hcl`,
+  kinstall init ubuntu@10.0.0.11 ubuntu@10.0.0.12 ubuntu@10.0.0.13
+  kinstall init -out lab.hcl -control-plane 1 node1 node2 node3
+  kinstall init`,
+		Flags: joined([]cli.Flag{
+			&cli.StringFlag{Name: "out", Usage: "`FILE` the inventory to write (default " + starterFile + ")"},
+			&cli.IntFlag{Name: "control-plane", Usage: "`N` number of control-plane nodes (default 3, or 1 with fewer than three machines)"},
+			&cli.BoolFlag{Name: "dedicated", Usage: "keep your pods off the control-plane nodes (default with two or more workers)"},
+		}, loginFlags()),
 		Action: a.init,
 	}
 }
 
 func (a *app) init(c *cli.Context) error {
-	path := starterFile
-	if args := c.Args().Slice(); len(args) > 1 {
-		return exit.Usage("", "kinstall init: one file at a time")
-	} else if len(args) == 1 {
-		path = args[0]
+	path, hosts := cmp.Or(c.String("out"), starterFile), c.Args().Slice()
+	if len(hosts) == 1 && c.NumFlags() == 0 && !isLogin(hosts[0]) {
+		path, hosts = hosts[0], nil
 	}
 	if _, err := os.Lstat(path); err == nil {
 		return exit.Usage("choose another file name, or remove the file first", "%s already exists and was not overwritten", path)
 	}
-	if err := localfile.Replace(path, inventory.Starter(), 0o644); err != nil {
+	text, next := inventory.Starter(), "Put your hosts' addresses into it, then:\n  kinstall validate "+path+"\n  kinstall plan "+path
+	if len(hosts) > 0 {
+		var err error
+		if text, err = a.propose(c, path, hosts); err != nil {
+			return err
+		}
+		next = "No machine was changed. To see the plan, and install after your confirmation:\n  kinstall apply " + path
+	}
+	if err := localfile.Replace(path, text, 0o644); err != nil {
 		return err
 	}
-	return a.print(fmt.Sprintf("Wrote %s. Put your hosts' addresses into it, then:\n  kinstall validate %[1]s\n  kinstall plan %[1]s\n", path))
+	return a.print(fmt.Sprintf("Wrote %s. %s\n", path, next))
+}
+
+// isLogin tells a host from a file name.
+func isLogin(argument string) bool {
+	_, notAddress := netip.ParseAddr(argument)
+	_, _, noPort := net.SplitHostPort(argument)
+	return (notAddress == nil || noPort == nil || strings.Contains(argument, "@")) && !isInventory(argument)
+}
+
+func isInventory(argument string) bool {
+	return strings.HasSuffix(argument, ".hcl") || strings.Contains(argument, "/")
+}
+
+// propose examines the machines, and returns their inventory.
+func (a *app) propose(c *cli.Context, path string, hosts []string) ([]byte, error) {
+	count := c.Int("control-plane")
+	switch {
+	case slices.ContainsFunc(hosts, isInventory):
+		return nil, exit.Usage("use -out to name the file", "kinstall init: expected hosts, or one file without flags")
+	case len(hosts) > starter.MaxMachines:
+		return nil, exit.Usage("run it for some of the machines; then set a larger pod_cidr, and add the others", "kinstall init: at most %d hosts", starter.MaxMachines)
+	case c.IsSet("control-plane") && (count < 1 || count > len(hosts)):
+		return nil, exit.Usage("", "kinstall init: -control-plane must be from 1 to the number of hosts, %d", len(hosts))
+	}
+	logins := &inventory.Inventory{}
+	var machines []starter.Machine
+	for i, argument := range hosts {
+		if slices.Contains(hosts[:i], argument) {
+			return nil, exit.Usage("", "kinstall init: %s is listed twice", argument)
+		}
+		login, err := sshLoginOf(c, argument)
+		if err != nil {
+			return nil, err
+		}
+		settings, _ := convert.ParseSettings("", nil, login) // an empty file has no errors
+		host, err := a.loginHost(path, settings.Connection(""))
+		if err != nil {
+			return nil, err
+		}
+		host.Name = argument
+		logins.Hosts, machines = append(logins.Hosts, host), append(machines, starter.Machine{Argument: argument, Login: login})
+	}
+	f, done, err := a.examine(c, logins, machines)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	p, err := starter.Propose(machines)
+	if err != nil {
+		return nil, fmt.Errorf("%w\nnothing was written", err)
+	}
+	if len(machines) > 1 {
+		defer a.Status("Testing the network …")()
+		p.Adapt(f.AskAll(c.Context, p.PathQueries), f.DroppedSources(c.Context, p.SourceTests()))
+	}
+	p.ControlPlane = cmp.Or(count, p.ControlPlane)
+	if p.Dedicated = len(hosts)-p.ControlPlane >= 2; c.IsSet("dedicated") {
+		p.Dedicated = c.Bool("dedicated")
+	}
+	return p.Text(), c.Err()
+}
+
+// examine connects to the machines, and fills in their facts. If host keys are unknown, it asks the
+// user, and connects again: the question may take longer than a server waits for a login.
+func (a *app) examine(c *cli.Context, logins *inventory.Inventory, machines []starter.Machine) (pipeline.Fleet, func(), error) {
+	become, err := a.becomePassword(c)
+	if err != nil {
+		return nil, nil, err
+	}
+	options := fleet.Options{Parallelism: c.Int("parallelism"), TrustOnFirstUse: c.Bool("trust-on-first-use"), AskForHostKeys: true, BecomePassword: become, OnPanic: a.fault, Log: a.printNotice}
+	for {
+		f, leave := a.backend.Connect(logins)(options, nil), a.enter(remote)
+		done := func() { _ = f.Close(); leave() }
+		stop := a.Status("Examining the machines …")
+		observed := f.AskAll(c.Context, func(string) []fact.Query { return starter.Queries() })
+		stop()
+		var failures []error
+		var hints []string
+		var unknown []*ssh.HostKeyError
+		for i, m := range machines {
+			machines[i].Observed = observed[m.Argument]
+			err := machines[i].Observed.Err
+			if key, ok := errors.AsType[*ssh.HostKeyError](err); ok && key.Problem == ssh.HostKeyUnknown && a.InTerminal {
+				if !slices.ContainsFunc(unknown, func(k *ssh.HostKeyError) bool { return k.KnownHostsLine == key.KnownHostsLine }) { // a shared bastion
+					unknown = append(unknown, key)
+				}
+			} else if err != nil {
+				if failures = append(failures, err); !slices.Contains(hints, ssh.Hint(err)) {
+					hints = append(hints, ssh.Hint(err))
+				}
+			}
+		}
+		if len(failures)+len(unknown) == 0 {
+			return f, done, nil
+		}
+		done()
+		if len(failures) > 0 {
+			return nil, nil, pipeline.OrInterrupted(c.Context, &exit.Error{Code: exit.Unreachable, Err: errors.Join(failures...), Advice: strings.TrimSpace(strings.Join(hints, "\n"))})
+		}
+		if err := a.trust(c, unknown); err != nil {
+			return nil, nil, err
+		}
+	}
+}
+
+// trust adds host keys to known_hosts, if the user confirms their fingerprints.
+func (a *app) trust(c *cli.Context, keys []*ssh.HostKeyError) error {
+	question := english.Agree(len(keys), "host key is", "host keys are") + " unknown:\n"
+	for _, key := range keys {
+		question += fmt.Sprintf("  %s  %s  %s\n", key.Fingerprint, key.Type, render.Clean(key.Host))
+	}
+	if err := a.ask(c.Context, question+"Compare the fingerprints with those on the machines' consoles.\nAdd the keys to known_hosts? Only 'yes' is accepted: ", "yes"); err != nil {
+		return err
+	}
+	for _, key := range keys {
+		if err := key.Trust(); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -229,6 +229,12 @@ func (f *fakeFleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, e
 	return f.observed, nil
 }
 
+func (f *fakeFleet) AskAll(context.Context, func(string) []fact.Query) map[string]plan.Observation {
+	return f.observed.Hosts
+}
+
+func (*fakeFleet) DroppedSources(context.Context, []plan.SourceTest) []plan.SourceTest { return nil }
+
 func (f *fakeFleet) ObservePKI(context.Context) plan.Observed { return f.pki }
 
 func (f *fakeFleet) ReadPKICopy(_ context.Context, host string) (content, key []byte, err error) {

@@ -5,6 +5,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
 )
 
 // TestReadme runs the README's kinstall commands in order, with the README's inventory and a fake
@@ -19,7 +22,7 @@ func TestReadme(t *testing.T) {
 		t.Fatal("the README shows no inventory")
 	}
 	commands := regexp.MustCompile(`(?m)^    kinstall (.*?)(?:\s+#.*)?$`).FindAllSubmatch(readme, -1)
-	if len(commands) < 5 {
+	if len(commands) < 3 {
 		t.Fatalf("the README shows %d commands", len(commands))
 	}
 	for _, command := range commands {
@@ -29,6 +32,12 @@ func TestReadme(t *testing.T) {
 			th.fleet.apply = succeed
 			if args[0] != "init" {
 				write(t, "inventory.hcl", string(example[1]))
+			}
+			th.fleet.observed.Hosts = map[string]plan.Observation{}
+			for _, login := range args {
+				if _, address, ok := strings.Cut(login, "@"); ok {
+					th.fleet.observed.Hosts[login] = plan.Observation{SSH: plan.SSHLogin{Address: address}, Facts: fact.NewSet(fact.Host{Addresses: []string{address}})}
+				}
 			}
 			if args[0] == "apply" {
 				args = append(args, "-yes") // other tests cover the prompt

@@ -37,6 +37,7 @@ type Options struct {
 	// DefaultConfirmTimeout.
 	ConfirmTimeout  time.Duration
 	TrustOnFirstUse bool
+	AskForHostKeys  bool // see ssh.Options
 	// SSHConfig is the user's SSH configuration, or nil. The inventory's settings take precedence.
 	SSHConfig *ssh.Config
 	// BecomePassword is for hosts where sudo requires a password.
@@ -120,6 +121,7 @@ func New(inv *inventory.Inventory, cas Authorities, options Options) *Fleet {
 	f := &Fleet{Inventory: inv, Authorities: cas, Options: options, Machines: map[string]*Machine{}, parsing: semaphore.NewWeighted(parallelParses)}
 	f.dialer = ssh.NewDialer(ssh.Options{
 		TrustOnFirstUse: options.TrustOnFirstUse,
+		AskForHostKeys:  options.AskForHostKeys,
 		OnPanic:         options.OnPanic,
 		KeepAlive:       options.KeepAlive,
 		BecomePassword:  options.BecomePassword,

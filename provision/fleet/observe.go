@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -62,6 +64,16 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 		}
 	}
 	return observed, ctx.Err()
+}
+
+// AskAll collects facts from all hosts, without a plan. A host's error is stored in its result.
+func (f *Fleet) AskAll(ctx context.Context, queries func(host string) []fact.Query) map[string]plan.Observation {
+	observed := map[string]plan.Observation{}
+	asked := hostObserver{fleet: f}
+	asked.group.SetLimit(f.Options.Parallelism)
+	asked.start(ctx, observed, slices.Sorted(maps.Keys(f.Machines)), queries)
+	_ = asked.group.Wait()
+	return observed
 }
 
 // observeHosts collects the facts of the hosts in the plan. It also collects facts from the hosts

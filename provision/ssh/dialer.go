@@ -47,6 +47,9 @@ type Options struct {
 	// TrustOnFirstUse accepts the key of an unknown host and adds it to known_hosts. A changed key
 	// is still rejected.
 	TrustOnFirstUse bool
+	// AskForHostKeys says that the caller asks the user about unknown keys; see HostKeyError.Trust.
+	// A missing known_hosts file then counts as empty.
+	AskForHostKeys bool
 	// OnTrust, if set, receives a message for each key that TrustOnFirstUse adds, so that the user
 	// can verify it. Other host key checks wait during the call.
 	OnTrust func(string)
@@ -89,7 +92,7 @@ func NewDialer(opts Options) *Dialer {
 	}
 	d := &Dialer{
 		opts:     opts,
-		known:    knownHosts{firstUse: opts.TrustOnFirstUse, onTrust: opts.OnTrust},
+		known:    knownHosts{firstUse: opts.TrustOnFirstUse, optional: opts.TrustOnFirstUse || opts.AskForHostKeys, onTrust: opts.OnTrust},
 		bastions: map[string]*bastion{},
 	}
 	d.ctx, d.cancel = context.WithCancel(context.Background())

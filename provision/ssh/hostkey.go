@@ -39,12 +39,22 @@ type HostKeyError struct {
 	// KnownHostsLine is the known_hosts line for the key, or "" for a certificate.
 	KnownHostsLine string
 	text, hint     string
+	knownHosts     string // the file that lacks an unknown key
 }
 
 func (e *HostKeyError) Error() string { return e.Host + ": " + e.text }
 
 // Hint tells the user what to do.
 func (e *HostKeyError) Hint() string { return e.hint }
+
+// Trust adds an unknown key to the known_hosts file. Call it only after the user has confirmed the
+// fingerprint.
+func (e *HostKeyError) Trust() error {
+	if e.knownHosts == "" {
+		return e
+	}
+	return appendLine(e.knownHosts, e.KnownHostsLine)
+}
 
 func hostKeyError(t *Target, problem HostKeyProblem, key gossh.PublicKey, text, hint string) *HostKeyError {
 	return &HostKeyError{
@@ -132,6 +142,7 @@ func pinned(t *Target) *verifier {
 // keys.
 type knownHosts struct {
 	firstUse bool
+	optional bool // a missing file counts as empty
 	onTrust  func(string)
 
 	mu    sync.Mutex
@@ -154,7 +165,7 @@ func (k *knownHosts) load(path string) (*hostsFile, error) {
 	switch {
 	case err == nil:
 		size, modTime = info.Size(), info.ModTime()
-	case errors.Is(err, fs.ErrNotExist) && k.firstUse:
+	case errors.Is(err, fs.ErrNotExist) && k.optional:
 		// The file is created when the first host is trusted.
 		size = -1
 	case errors.Is(err, fs.ErrNotExist):
@@ -271,10 +282,13 @@ func (k *knownHosts) check(t *Target, path string, key gossh.PublicKey) error {
 	switch {
 	case problem == nil:
 		return nil
-	case problem.Problem != HostKeyUnknown || !k.firstUse:
+	case problem.Problem != HostKeyUnknown:
 		return problem
 	}
-	if err := appendLine(path, problem.KnownHostsLine); err != nil {
+	if problem.knownHosts = path; !k.firstUse {
+		return problem
+	}
+	if err := problem.Trust(); err != nil {
 		return fmt.Errorf("%s: trust on first use: %w", t.name(), err)
 	}
 	if k.onTrust != nil {
@@ -327,6 +341,7 @@ func (f *hostsFile) checkKey(t *Target, path string, key gossh.PublicKey) *HostK
 // appendLine adds a line to a known_hosts file with a single write. If the file does not end with a
 // newline, appendLine adds that newline first.
 func appendLine(path, line string) error {
+	_ = os.Mkdir(filepath.Dir(path), 0o700) // ~/.ssh may be missing; if this fails, so does the next call
 	f, err := os.OpenFile(filepath.Clean(path), os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision"
@@ -27,7 +28,7 @@ type Backend struct {
 	Prepare      func(_ context.Context, _ *inventory.Inventory, _ *inventory.Lock, _ Passphrase, advance string) (*Prepared, hcl.Diagnostics, error)
 	PrepareReset func(*inventory.Inventory, resource.Reset, Passphrase) (*Prepared, error)
 	Kubeconfig   func(_ context.Context, _ *inventory.Inventory, _ Passphrase, _ Login, compare func(*plan.Plan) error) ([]byte, error)
-	Connect      func(*inventory.Inventory) Connector // for commands that only compare or recover the pki directory
+	Connect      func(*inventory.Inventory) Connector // for commands that compile no plan
 }
 
 // Connector creates the fleet, which manages the SSH connections to the hosts. The Snapshots
@@ -41,6 +42,8 @@ type Fleet interface {
 	Lock(ctx context.Context, hosts []string, description string) (release func(), err error)
 	Observe(context.Context, *plan.Plan) (plan.Observed, error)
 	ObservePKI(context.Context) plan.Observed
+	AskAll(_ context.Context, queries func(host string) []fact.Query) map[string]plan.Observation
+	DroppedSources(context.Context, []plan.SourceTest) []plan.SourceTest
 	ReadPKICopy(ctx context.Context, host string) (content, key []byte, err error)
 	Apply(ctx context.Context, d *plan.Delta, notify func(provision.Event)) (*provision.Report, error)
 	Look(context.Context, *plan.Delta, []resource.Check) map[resource.Check]error

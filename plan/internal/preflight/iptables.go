@@ -53,3 +53,19 @@ func checkIPTables(host inventory.Host, version string, facts fact.Host) []model
 	return []model.Problem{{Code: "old-iptables", Host: host.Name, Hint: hint,
 		Summary: fmt.Sprintf("%s misreads rules that kube-router has written, so saving and restoring the firewall can open all ports", version)}}
 }
+
+// PolicyQueries returns the queries for PolicyProblems.
+func PolicyQueries() []fact.Query {
+	c := iptablesConditions()[0]
+	return []fact.Query{{Kind: fact.KindCondition, Name: c.Name, Script: c.Script}, {Kind: fact.KindModule, Name: "ip_set"}, {Kind: fact.KindPackage, Name: "kmod"}}
+}
+
+// PolicyProblems returns the problems that network policies would have on a new node.
+func PolicyProblems(facts fact.Set) []model.Problem {
+	inv, host := &inventory.Inventory{Network: inventory.Network{Policies: true}}, inventory.Host{Roles: []string{inventory.RoleWorker}}
+	problems := CheckKernel(inv, host, model.Observation{Facts: facts})
+	if lines, _ := facts.Condition(iptablesConditions()[0].Name); len(lines) > 0 {
+		problems = append(problems, checkIPTables(host, lines[0], facts.Host)...)
+	}
+	return problems
+}

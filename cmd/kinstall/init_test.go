@@ -1,0 +1,47 @@
+package main
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/kinstall/kinstall/cmd/internal/exit"
+	"github.com/kinstall/kinstall/cmd/internal/pipeline"
+	"github.com/kinstall/kinstall/provision/sshtest"
+)
+
+func TestInitArguments(t *testing.T) {
+	th := newTestHarness(t)
+	for want, args := range map[string][]string{
+		"use -out to name the file":   {"root@127.0.0.1", "new.hcl"},
+		"is not [USER@]HOST[:PORT]":   {"root@127.0.0.1:port"},
+		"lab.hcl already exists":      {"-out", "lab.hcl", "127.0.0.1"},
+		"127.0.0.1 is listed twice":   {"127.0.0.1", "127.0.0.1"},
+		"-control-plane must be from": {"-control-plane", "3", "127.0.0.1"},
+	} {
+		if code := th.run(append([]string{"init"}, args...)...); code != exit.Failure || !strings.Contains(th.err.String(), want) {
+			t.Errorf("%v: exit code %d: %s", args, code, th.err.String())
+		}
+	}
+}
+
+func TestInitAsksForUnknownHostKeys(t *testing.T) {
+	th := newTestHarness(t)
+	home := t.TempDir()
+	t.Setenv("HOME", home)
+	server := sshtest.New(t, sshtest.Options{Handler: func(string, io.Reader, io.Writer, io.Writer) int { return 1 }})
+	target := server.Target("cp1")
+	for _, answer := range []string{"", "no\n", "yes\n"} { // "" stands for no terminal
+		th.out.Reset()
+		th.err.Reset()
+		th.console.In, th.console.InTerminal = strings.NewReader(answer), answer != ""
+		run(th.console, backend{Backend: pipeline.Real()}, th.signals, []string{"init", "-ssh-key", target.KeyFiles[0], target.User + "@" + server.Addr()})
+		_, err := os.Stat(filepath.Join(home, ".ssh", "known_hosts"))
+		said, trusted := th.out.String()+th.err.String(), answer == "yes\n"
+		if !strings.Contains(said, "SHA256:") || (err == nil) != trusted || (server.Counts().Execs > 0) != trusted {
+			t.Errorf("answer %q: known_hosts: %v; %d commands\n%s", answer, err, server.Counts().Execs, said)
+		}
+	}
+}
