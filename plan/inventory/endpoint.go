@@ -101,12 +101,8 @@ func (r *rules) endpoint() {
 			c.Endpoint = endpointAt(r.balancerAddress(balancers), r.inv.LoadBalancer.Port)
 		case len(masters) == 1 && r.inv.LoadBalancer == nil, r.inv.BalancesLocally():
 			c.Endpoint = endpointAt(masters[0].Address, APIPort)
-		default:
-			if r.inv.LoadBalancer != nil {
-				r.Report(problem.MissingEndpoint.At(r.Subject(nil, r.inv.LoadBalancer), "An external load balancer needs cluster.endpoint, which sets its address.").Advise("Add it to the cluster block, like: endpoint = \"api.example.com:6443\"."))
-				return
-			}
-			r.Report(problem.MissingEndpoint.At(r.Subject(&c.Endpoint, c), "There are %d control-plane nodes (%s), but no load balancer.", len(masters), listHosts(masters)))
+		case r.inv.LoadBalancer != nil:
+			r.Report(problem.MissingEndpoint.At(r.Subject(nil, r.inv.LoadBalancer), "An external load balancer needs cluster.endpoint, which sets its address."))
 		}
 		return
 	}

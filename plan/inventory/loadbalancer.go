@@ -74,7 +74,7 @@ func (inv *Inventory) VirtualAddress() netip.Addr {
 func loadBalancerBlock() *schema.Block {
 	return &schema.Block{
 		Name: "load_balancer",
-		Doc:  "A layer-4 load balancer in front of the API servers, for users and for components on workers. Components on a control-plane node use the API server on their own host. Without this block, a cluster with three or more control-plane nodes uses the kind `local`. A smaller cluster gets no load balancer, and clients connect to cluster.endpoint. That is either the only control-plane node, or your own load balancer, which kinstall does not check. To choose a kind, see [High availability](../guides/high-availability.md).",
+		Doc:  "A layer-4 load balancer in front of the API servers, for users and for components on workers. Components on a control-plane node use the API server on their own host. Without this block, a cluster with three or more control-plane nodes uses the kind `local`, and so does one with two and without cluster.endpoint. Any other cluster gets no load balancer, and clients connect to cluster.endpoint. That is either the only control-plane node, or your own load balancer, which kinstall does not check. To choose a kind, see [High availability](../guides/high-availability.md).",
 		Label: &schema.Label{Name: "KIND", Doc: "`nginx`: nginx with its stream module, on the listed hosts. `haproxy`: HAProxy on the listed hosts, with a readiness check of each API server. `local`: HAProxy on every node, for that node only, so no node depends on another host's load balancer; users connect to cluster.endpoint. `external`: your own load balancer at cluster.endpoint; kinstall checks that each API server is reachable through it.",
 			Kind: schema.Choice(BalancerKinds()...)},
 		Example: `load_balancer "nginx" {
@@ -112,7 +112,8 @@ const localFrom = 3
 
 // completeBalancer fills in the load balancer's defaults. If the inventory has no load_balancer
 // block and at least three control-plane nodes (localFrom), each node gets its own load balancer.
-// Users still connect to cluster.endpoint.
+// Users still connect to cluster.endpoint. Two control-plane nodes get the same if there is no
+// endpoint, so that a cluster that loses one of three keeps what it has.
 func (d *decoder) completeBalancer(inv *Inventory, hosts []*hostDecl) {
 	lb := inv.LoadBalancer
 	if lb == nil {
@@ -122,7 +123,7 @@ func (d *decoder) completeBalancer(inv *Inventory, hosts []*hostDecl) {
 				masters++
 			}
 		}
-		if masters >= localFrom && !d.hostsUnknown {
+		if (masters >= localFrom || masters == 2 && !d.IsSet(&inv.Cluster.Endpoint)) && !d.hostsUnknown {
 			inv.LoadBalancer = &LoadBalancer{Kind: BalancerLocal}
 		}
 		return

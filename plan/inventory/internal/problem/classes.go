@@ -295,8 +295,8 @@ var (
 		"A listener has no targets, or would forward to itself.",
 		"See the block listen in docs/reference/inventory.md.")
 	MissingEndpoint = NewClass(hcl.DiagError, "Missing endpoint",
-		"There are two control-plane nodes, but no load balancer and no endpoint, so clients have no address to connect to.",
-		"Add load_balancer \"local\" {}, which is the default for three control-plane nodes or more. Or add another load_balancer block, or set cluster.endpoint to your own load balancer.")
+		"The load balancer is external, but its address is not set.",
+		"Add it to the cluster block, like: endpoint = \"api.example.com:6443\".")
 	UncoveredEndpoint = NewClass(hcl.DiagError, "Endpoint not in the certificate",
 		"The endpoint is not in the API server certificates, so clients would reject the connection.",
 		"Add it to cluster.cert_sans, or use the load balancer's name or address.")
