@@ -60,3 +60,17 @@ func TestRemovedMachineMayBeReused(t *testing.T) {
 		t.Errorf("problems: %v", problems)
 	}
 }
+
+func TestCloneIsNotMistakenForItsOriginal(t *testing.T) {
+	a := newTestCA(t)
+	p := labWith(t, a)
+	observed := becomes(t, a, p, p)
+	for _, name := range []string{"wudang", "huashan"} {
+		o := observed.Hosts[name]
+		o.Facts.Host.State.Host = "wudang"
+		observed.Hosts[name] = o
+	}
+	if problems := p.Diff(observed).Problems; len(problems) != 1 || problems[0].Code != "node-cloned" || problems[0].Host != "huashan" {
+		t.Errorf("problems: %v", problems)
+	}
+}

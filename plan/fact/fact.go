@@ -272,6 +272,8 @@ type Node struct {
 	// Kubelet is the version of the kubelet that last registered the node, without v. It is "" if
 	// none is reported yet.
 	Kubelet string
+	// MachineID is the /etc/machine-id of the machine that last reported the node's status.
+	MachineID string
 }
 
 // NodePod is a pod on a node that a drain would evict.

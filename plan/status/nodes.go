@@ -26,6 +26,10 @@ func (j *judge) nodes() {
 			continue
 		}
 		host.Node = &Node{Ready: found.Ready, Trouble: found.Trouble(), Cordoned: found.Unschedulable}
+		if own := j.Observed.Facts(host.Name).Host.MachineID; j.installed(host.Name) && found.Ready && own != "" && found.MachineID != "" && found.MachineID != own {
+			j.find(Error, "node-cloned", host.Name, "two machines act as this node: its status comes from the machine ID "+found.MachineID+", and the host has "+own,
+				"find the copy of the host's disk by its /etc/machine-id. Turn it off, and reinstall its operating system; leave "+host.Name+" as it is")
+		}
 		if host.Node.Trouble == "" || host.Error != "" {
 			continue
 		}

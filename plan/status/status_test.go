@@ -91,6 +91,10 @@ var stories = []struct {
 	{"a forgotten worker has returned", func(w *world) {
 		w.observed.Cluster.Put(fact.NodesKey, map[string]fact.Node{"worker-1": {}, "worker-9": {Ready: true}})
 	}, "error:    the Node worker-9 is not in the inventory, but gets pods", false},
+	{"a worker was cloned", func(w *world) {
+		w.host("worker-1", func(o *plan.Observation) { o.Facts.Host.MachineID = "aaaa" })
+		w.node("worker-1", fact.Node{Ready: true, MachineID: "bbbb"})
+	}, "error:    worker-1: two machines act as this node: its status comes from the", false},
 	{"a virtual kubelet", func(w *world) {
 		w.observed.Cluster.Put(fact.NodesKey, map[string]fact.Node{"virtual": {Ready: true, Taints: []fact.Taint{{Key: "provider", Effect: "NoSchedule"}}}})
 	}, "healthy: cluster production, Kubernetes 1.37.3, 7 hosts, 2026-12-21 09:26:53 UTC", false},

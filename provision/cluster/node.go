@@ -34,6 +34,7 @@ func NodeFact(node *corev1.Node) fact.Node {
 		Annotations: node.Annotations,
 		PodCIDRs:    podCIDRs(node),
 		Kubelet:     strings.TrimPrefix(node.Status.NodeInfo.KubeletVersion, "v"),
+		MachineID:   node.Status.NodeInfo.MachineID,
 
 		Unschedulable: node.Spec.Unschedulable,
 		Cordon:        ownCordon(node),

@@ -23,6 +23,11 @@ func (d *Delta) RefuseWrongMachines() {
 		if other == "" || len(d.Problems) > 0 && slices.ContainsFunc(d.Leaving, renamed) { // the host was only renamed, which CheckDepartures already reports
 			return
 		}
+		if original := d.Observed.Hosts[other]; original.Err == nil && original.Facts.Host.State.Host == other {
+			problems = append(problems, model.Problem{Code: "node-cloned", Host: name, Summary: fmt.Sprintf("the machine at %s has the installation of host %q, which also still runs", address, other),
+				Hint: fmt.Sprintf("check the address. If the machine is a copy of %s, turn it off, and reinstall its operating system; leave %[1]s as it is", other)})
+			return
+		}
 		problems = append(problems, model.Problem{Code: "wrong-machine", Host: name, Summary: fmt.Sprintf("the machine at %s was installed as host %q of this cluster", address, other),
 			Hint: fmt.Sprintf("check the addresses of %q and %q in the inventory; they may be swapped. To reuse the machine under a new name, first remove it from the cluster: "+
 				"list it as %[2]q and apply, then apply without that block. This evicts its pods and keeps its data", name, other)})
