@@ -189,7 +189,7 @@ func (t *text) phases() {
 	if u == nil || len(u.Phases) == 0 {
 		return
 	}
-	t.line(span{plain, "  phases of the upgrade, in this order"})
+	t.line(span{plain, "  phases, in this order"})
 	all := 0
 	for _, h := range t.doc.Hosts {
 		if !h.Leaves {
