@@ -139,10 +139,14 @@ func (s *Service) uploadOnce(ctx context.Context, t *step.Task, open func() (io.
 	}
 	report := ReportProgress(t.Report, "uploading")
 	file := ssh.File{Path: path.Join(staging, name), Content: content, Size: size, Progress: func(sent int64) { report(sent, size) }}
-	return file.Path, batch.Together(ctx, file, func(ctx context.Context, files []ssh.File) error {
+	err = batch.Together(ctx, file, func(ctx context.Context, files []ssh.File) error {
 		defer s.transferSlot(t)()
 		return client.Upload(ctx, files...)
 	})
+	if err == nil {
+		t.Report("uploaded") // the last message is repeated until the step ends
+	}
+	return file.Path, err
 }
 
 // transfersPerHost limits the concurrent uploads and downloads on one host. Each transfer uses an
