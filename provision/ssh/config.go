@@ -227,21 +227,24 @@ func (f *configFile) visit(alias string, line func(place, key, value string)) (n
 }
 
 // Lookup returns the settings that `ssh ALIAS` would use. It uses the first alias that matches a
-// Host pattern other than "*". If no alias does, Lookup ignores the "Host *" settings too. A
-// configuration that does not mention a host therefore has no effect on that host.
+// Host pattern other than "*". If no alias does, Lookup takes only the keys and certificates from
+// "Host *". A configuration that does not mention a host therefore can't redirect its login.
 func (c *Config) Lookup(aliases ...string) Settings {
-	var general []string
+	var general Settings
 	if c == nil || c.root == nil {
-		return Settings{}
+		return general
 	}
 	for _, alias := range aliases {
 		settings, named := c.settings(alias)
 		if named {
 			return settings
 		}
-		general = settings.Untaken
+		general = settings
 	}
-	return Settings{Untaken: general}
+	if len(general.Identities) > 0 && os.Getenv("SSH_AUTH_SOCK") == "" { // they add to the default keys
+		general.Identities = append(general.Identities, slices.DeleteFunc(c.defaultKeys(), func(key string) bool { return slices.Contains(general.Identities, key) })...)
+	}
+	return general
 }
 
 func (c *Config) settings(alias string) (Settings, bool) {
@@ -267,12 +270,13 @@ func (c *Config) settings(alias string) (Settings, bool) {
 				}
 			}
 		}
-		if slices.Contains([]string{"user", "port", "identityfile", "proxyjump", "proxycommand"}, key) {
+		if slices.Contains([]string{"user", "port", "proxyjump", "proxycommand"}, key) {
 			general = append(general, strings.TrimSuffix(place, ")")+" for all machines)")
 		}
 	})
-	if !named {
-		return Settings{Untaken: general}, false
+	if !named { // only the keys apply, because they can't redirect a login that works
+		s.Untaken = general
+		clear(first)
 	}
 
 	s.HostName = strings.NewReplacer("%%", "%", "%h", alias).Replace(first["hostname"])
@@ -313,7 +317,7 @@ func (c *Config) settings(alias string) (Settings, bool) {
 			s.Jumps = append(s.Jumps, parseJump(strings.TrimSpace(jump), tokens))
 		}
 	}
-	return s, true
+	return s, named
 }
 
 // parseJump parses [USER@]HOST[:PORT], with an optional ssh:// prefix.

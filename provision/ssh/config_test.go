@@ -63,7 +63,7 @@ Host *
 		aliases []string
 		want    ssh.Settings
 	}{
-		{[]string{"taishan", "10.88.0.99"}, ssh.Settings{Untaken: []string{dir + "/config:2 (IdentityFile for all machines)", dir + "/config:19 (User for all machines)"}}},
+		{[]string{"taishan", "10.88.0.99"}, ssh.Settings{Identities: []string{everywhere}, Untaken: []string{dir + "/config:19 (User for all machines)"}}},
 		{[]string{"somebody", "10.88.0.14"}, ssh.Settings{HostName: "10.88.0.14.mgmt.example.com", User: "operator", Port: 2222,
 			Identities: []string{everywhere}, IdentitiesOnly: true, Jumps: []ssh.Jump{{Address: "gate1", User: "jump", Port: 2200}, {Address: "gate2"}}}},
 		{[]string{"wudang"}, ssh.Settings{User: "fromMatch", Identities: []string{everywhere}, IdentitiesOnly: true, Untaken: []string{dir + "/config:13 (Match)"}}},
