@@ -164,7 +164,7 @@ test-availability: build ## test load balancer changes, power failures and rolli
 .PHONY: test-examples
 test-examples: export KINSTALL_TESTS = examples
 test-examples: build ## apply each example inventory twice, on fresh machines (20 minutes)
-	$(E2E) -run '^TestExamples$$' ./e2e
+	$(E2E) -run '^TestExamples' ./e2e
 
 .PHONY: test-vm
 test-vm: export KINSTALL_TESTS = vm

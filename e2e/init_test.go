@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/kinstall/kinstall/e2e/components"
 	"github.com/kinstall/kinstall/plan"
 )
 
@@ -84,5 +86,28 @@ func initFits(t *testing.T, w *world) {
 	}
 	if diff := cmp.Diff(before, w.ssh(t, "emei", listing)); diff != "" {
 		t.Errorf("init changed a machine:\n%s", diff)
+	}
+}
+
+// TestExamplesInit runs the README's two commands on machines that resemble a cloud's: they share a
+// hostname, have a user with sudo, and are behind a bridge that drops pod addresses.
+func TestExamplesInit(t *testing.T) {
+	partOf(t, "examples")
+	inMirror(t, (*components.Builder).BuildKubeRouter)
+	w := newWorld(t, "e2e-init", kubernetes("vip")...)
+	w.dropForeignSources(t)
+	var logins []string
+	for _, host := range masters {
+		w.ssh(t, host, "echo debian >/etc/hostname; hostname debian")
+		logins = append(logins, "operator@"+addresses[host])
+	}
+	w.inventory = filepath.Join(w.dir, "proposed.hcl")
+	t.Log(w.init(t, w.inventory, logins...))
+	version := fmt.Sprintf("network \"flannel\" {\n  policies_version = %q\n}\n", components.Default().KubeRouter)
+	w.put(t, "proposed.d/network.hcl", []byte(version), 0o600)
+	w.apply(t)
+	w.unchanged(t)
+	if nodes := w.mustKubectl(t, "get", "nodes", "-o", "jsonpath={.items[*].metadata.name}{.items[*].spec.taints}"); nodes != "debian-1 debian-2 debian-3" {
+		t.Errorf("nodes and taints: %s", nodes)
 	}
 }
