@@ -33,6 +33,7 @@ func TestChanges(t *testing.T) {
 	partOf(t, "changes")
 	w := newWorld(t, "e2e-changes", kubernetes("cluster")...)
 	killedInstallation(t, w)
+	w.apply(t) // records what the killed installation wrote, so that the subtests can compare state files
 	good, err := os.ReadFile(w.inventory)
 	if err != nil {
 		t.Fatal(err)
