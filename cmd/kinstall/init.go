@@ -67,6 +67,9 @@ func (a *app) init(c *cli.Context) error {
 		if text, err = a.propose(c, path, hosts); err != nil {
 			return err
 		}
+		if err := checkAbsent(path); err != nil { // the prompts may have taken minutes
+			return err
+		}
 		next = "No machine was changed. To see the plan, and install after your confirmation:\n  kinstall apply " + path
 	}
 	if err := localfile.Replace(path, text, 0o644); err != nil {
