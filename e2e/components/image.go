@@ -22,6 +22,8 @@ type image struct {
 	layer  []entry
 }
 
+const imagePath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
 // binaryImage returns an image whose entrypoint is one static binary at dir/program. dir is
 // "/usr/local/bin/" or "/".
 func binaryImage(tag, dir, program, from string) image {
@@ -37,7 +39,7 @@ func binaryImage(tag, dir, program, from string) image {
 		tag: tag,
 		config: v1.Config{
 			Entrypoint: []string{dir + program},
-			Env:        []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"},
+			Env:        []string{imagePath},
 			WorkingDir: "/",
 		},
 		layer: layer,

@@ -74,16 +74,23 @@ func programFiles(dir string) ([]entry, error) {
 // kubeRouterImage puts kube-router at the same path as the official image.
 func kubeRouterImage(tag, program string, packages []entry) image {
 	layer := append(packages, entry{name: "usr/local/bin/kube-router", mode: 0o755, from: program})
-	for _, name := range []string{"iptables", "iptables-save", "iptables-restore", "ip6tables", "ip6tables-save", "ip6tables-restore"} {
-		layer = append(layer, entry{name: "usr/local/sbin/" + name, link: "/usr/sbin/xtables-nft-multi"})
-	}
+	layer = append(layer, iptablesLinks()...)
 	return image{
 		tag: tag,
 		config: v1.Config{
 			Entrypoint: []string{"/usr/local/bin/kube-router"},
-			Env:        []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"},
+			Env:        []string{imagePath},
 			WorkingDir: "/",
 		},
 		layer: append(layer, entry{name: "run/", mode: 0o755}, entry{name: "tmp/", mode: 0o1777}),
 	}
+}
+
+// iptablesLinks returns the commands of iptables, with the nftables backend.
+func iptablesLinks() []entry {
+	var links []entry
+	for _, name := range []string{"iptables", "iptables-save", "iptables-restore", "ip6tables", "ip6tables-save", "ip6tables-restore"} {
+		links = append(links, entry{name: "usr/local/sbin/" + name, link: "/usr/sbin/xtables-nft-multi"})
+	}
+	return links
 }
