@@ -67,11 +67,12 @@ enter_cgroups() {
 }
 
 # In a mount namespace of its own: what is mounted here ends with the machine.
+# /sys/class/net shows the network namespace in which systemd-nspawn starts.
 boot='
 set -e
 mount -t tmpfs -o mode=0755 lab /run/systemd/nspawn
 mount -t overlay -o "lowerdir=$LOWER,upperdir=$DIR/upper,workdir=$DIR/work" lab "$DIR/root"
-exec systemd-nspawn "$@"
+exec nsenter --net="/run/netns/$NS" systemd-nspawn "$@"
 '
 
 nspawn=
