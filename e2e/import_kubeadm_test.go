@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -65,8 +66,7 @@ ExecStart=/usr/bin/kubelet $KUBELET_KUBECONFIG_ARGS $KUBELET_CONFIG_ARGS $KUBELE
 // 10.244.$n.0/24, where $n is N-1, and routes to the other machines' bridges. kubeadm and kinstall
 // assign the same subnets.
 const podNetworkScript = `set -e
-mkdir -p /opt/cni/bin /etc/cni/net.d
-tar -xzf /root/cni.tgz -C /opt/cni/bin ./bridge ./host-local ./loopback || tar -xzf /root/cni.tgz -C /opt/cni/bin
+mkdir -p /etc/cni/net.d
 cat >/etc/cni/net.d/10-bridge.conflist <<END
 {"cniVersion":"1.0.0","name":"bridge","plugins":[{"type":"bridge","bridge":"cni0","isGateway":true,"hairpinMode":true,
  "ipam":{"type":"host-local","ranges":[[{"subnet":"10.244.$n.0/24"}]],"routes":[{"dst":"0.0.0.0/0"}]}}]}
@@ -104,7 +104,7 @@ apiVersion: kubeadm.k8s.io/v1beta4
 kind: ClusterConfiguration
 kubernetesVersion: v%s
 networking: {podSubnet: 10.244.0.0/16}
-etcd: {local: {imageTag: %s-0}}
+etcd: %s
 dns: {imageTag: v%s}
 `
 
@@ -114,6 +114,10 @@ type kubeadmCluster struct {
 	controlPlane, workers []string
 	config                string            // more lines for the ClusterConfiguration
 	files                 map[string]string // written to the control-plane nodes
+	etcd                  string            // the field etcd of the ClusterConfiguration; "" for stacked etcd
+	before                func(*kubeadm)    // runs before kubeadm init; may be nil
+	// network installs a pod network that replaces kube-proxy. If it is nil, the pods get static routes.
+	network func(*kubeadm)
 }
 
 // installKubeadm installs a cluster with kubeadm. It also sets up the pod network on the world's
@@ -132,7 +136,10 @@ func installKubeadm(t *testing.T, w *world, c kubeadmCluster) {
 			t.Run(h.Name, func(t *testing.T) {
 				t.Parallel()
 				k.send(t, h.Name, mirrored(w, "github.com/containernetworking/plugins/releases/download/v%s/cni-plugins-linux-amd64-v%[1]s.tgz", v.CNI), "/root/cni.tgz")
-				w.ssh(t, h.Name, fmt.Sprintf("n=%d\n%s", h.Address.As4()[3]-11, podNetworkScript))
+				w.ssh(t, h.Name, "mkdir -p /opt/cni/bin && cd /opt/cni/bin && { tar -xzf /root/cni.tgz ./bridge ./host-local ./loopback || tar -xzf /root/cni.tgz; }")
+				if c.network == nil {
+					w.ssh(t, h.Name, fmt.Sprintf("n=%d\n%s", h.Address.As4()[3]-11, podNetworkScript))
+				}
 				controlPlane := slices.Contains(c.controlPlane, h.Name)
 				if !controlPlane && !slices.Contains(c.workers, h.Name) {
 					return
@@ -155,8 +162,15 @@ func installKubeadm(t *testing.T, w *world, c kubeadmCluster) {
 	if !prepared {
 		t.FailNow()
 	}
-	k.write(t, "shaolin", "/root/kubeadm.yaml", fmt.Sprintf(kubeadmConfig, v.Kubernetes, v.Etcd, v.CoreDNS)+c.config)
-	k.timed(t, "shaolin", "kubeadm init --config /root/kubeadm.yaml --upload-certs "+ignored)
+	if c.before != nil {
+		c.before(k)
+	}
+	flags := ignored
+	if c.network != nil {
+		flags += " --skip-phases=addon/kube-proxy"
+	}
+	k.write(t, "shaolin", "/root/kubeadm.yaml", fmt.Sprintf(kubeadmConfig, v.Kubernetes, cmp.Or(c.etcd, "{local: {imageTag: "+v.Etcd+"-0}}"), v.CoreDNS)+c.config)
+	k.timed(t, "shaolin", "kubeadm init --config /root/kubeadm.yaml --upload-certs "+flags)
 	k.joinScript = w.ssh(t, "shaolin", "kubeadm token create --print-join-command") + " " + ignored
 	for _, host := range c.controlPlane[1:] {
 		k.join(t, host)
@@ -171,7 +185,12 @@ func installKubeadm(t *testing.T, w *world, c kubeadmCluster) {
 	if err := os.Remove(w.inventory); err != nil {
 		t.Fatal(err)
 	}
-	w.awaitWorkloads(t, "kube-system", "daemonset/kube-proxy", "deployment/coredns")
+	if c.network != nil {
+		c.network(k)
+	} else {
+		w.awaitWorkloads(t, "kube-system", "daemonset/kube-proxy")
+	}
+	w.awaitWorkloads(t, "kube-system", "deployment/coredns")
 }
 
 // installPackages places containerd, the kubelet and kubeadm on a machine as their packages do, and

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/kinstall/kinstall/e2e/components"
+	"github.com/kinstall/kinstall/e2e/lab"
 	"github.com/kinstall/kinstall/e2e/pulse"
 	"github.com/kinstall/kinstall/provision/fleet"
 )
@@ -169,14 +171,16 @@ func (m *migration) takeOver(t *testing.T) {
 			t.Errorf("the plan does not show %q once", flag)
 		}
 	}
-	if lines := strings.Count(shown, "\n"); lines > 140 {
+	if lines := strings.Count(shown, "\n"); lines > max(140, 27*len(m.load(t).Hosts)) {
 		t.Errorf("the plan has %d lines", lines)
 	}
 	r := m.follow(t, "kinstall apply")
 	t.Log(r.stdout[max(0, strings.LastIndex(r.stdout, "\nPlan: ")):])
 	m.settles(t, time.Minute, "after the takeover")
 	m.intact(t)
-	if snapshots := m.ssh(t, "shaolin", "find /var -name 'etcd-*-before-takeover.db'") + m.ssh(t, "emei", "find /var -name 'etcd-*-before-takeover.db'"); snapshots == "" {
+	if !slices.ContainsFunc(must(m.lab.Status()), func(machine lab.Status) bool {
+		return m.ssh(t, machine.Name, "find /var -name 'etcd-*-before-takeover.db' || true") != ""
+	}) {
 		t.Error("there is no snapshot from before the takeover")
 	}
 }

@@ -30,7 +30,7 @@ func newBackedUp(t *testing.T, after string) backedUp {
 	}
 	script := templates.New().Render("usr/local/lib/kinstall/backup.sh", map[string]any{
 		"Directory": h.dir + "/backups", "First": 3, "After": after,
-		"Port": 2379, "Authority": "/pki/ca.crt", "Certificate": "/pki/backup.crt", "Key": "/pki/backup.key",
+		"Endpoint": "127.0.0.1:2379", "Authority": "/pki/ca.crt", "Certificate": "/pki/backup.crt", "Key": "/pki/backup.key",
 	})
 	h.program("backup.sh", string(script))
 	h.program("systemctl", "#!/bin/sh\nexit 0\n")

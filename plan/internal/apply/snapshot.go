@@ -21,6 +21,8 @@ type Snapshot struct {
 	Label  string        // part of the file name; the same for each apply of a change that takes several
 	Before string        // describes the change in messages
 	Needs  []resource.ID // resources that the host needs first, besides the directory and the certificate
+	// Foreign is true if another installer has configured etcd, so that it may not listen on loopback.
+	Foreign bool
 }
 
 // snapshotFirst adds the step that takes a snapshot. If no snapshot can be taken, it only adds a
@@ -36,8 +38,12 @@ func (d *Delta) snapshotFirst(s Snapshot) {
 			Hint: "make sure that you have a recent backup: `kinstall backup " + model.ShellWord(inv.Path) + "`"})
 		return
 	}
+	address := component.Localhost
+	if h, _ := d.Plan.Host(host); s.Foreign {
+		address = h.Address
+	}
 	backup := resource.EtcdBackup{Directory: inv.Backup.Directory, Label: label, Before: change,
-		Script: string(templates.New().Render(layout.BackupScript[1:], component.BackupSettings(inv)))}
+		Script: string(templates.New().Render(layout.BackupScript[1:], component.BackupSettings(inv, address)))}
 	snapshot := &model.Step{Host: host, Resource: backup, Block: model.BlockBackup}
 	items := model.ItemsByID(d.Items)
 	for _, needed := range append([]resource.ID{resource.Directory{Path: backup.Directory}.ID(), resource.Certificate{Path: layout.EtcdBackupCert}.ID()}, s.Needs...) {

@@ -1,6 +1,8 @@
 package component
 
 import (
+	"net/netip"
+
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -21,7 +23,7 @@ func (c *Compiler) backup(h inventory.Host) {
 	}
 	b := c.Inventory.Backup
 	c.directory(h.Name, b.Directory, 0o700)
-	script := c.script(h.Name, layout.BackupScript, BackupSettings(c.Inventory))
+	script := c.script(h.Name, layout.BackupScript, BackupSettings(c.Inventory, Localhost))
 	every := map[string]any{"Every": int64(b.Every.Seconds())}
 	inputs := []resource.Input{c.unitFile(h.Name, layout.BackupService, every), c.unitFile(h.Name, layout.BackupTimer, every)}
 	c.Add(h.Name, resource.Unit{Name: layout.BackupTimer, Inputs: inputs},
@@ -29,10 +31,13 @@ func (c *Compiler) backup(h inventory.Host) {
 		c.credentialSteps(h, layout.EtcdCAFile, layout.EtcdBackupCert), model.IDOf(model.Cluster, c.etcdGate()))
 }
 
-// BackupSettings are the values for the template of BackupScript.
-func BackupSettings(inv *inventory.Inventory) map[string]any {
+// Localhost is the address at which a host's scripts reach its etcd member.
+var Localhost = netip.MustParseAddr("127.0.0.1")
+
+// BackupSettings are the values for the template of BackupScript, for the member at an address.
+func BackupSettings(inv *inventory.Inventory, address netip.Addr) map[string]any {
 	return map[string]any{
 		"Directory": inv.Backup.Directory, "First": inv.Backup.Keep + 1, "After": inv.Backup.After,
-		"Port": layout.EtcdClientPort, "Authority": layout.EtcdCAFile, "Certificate": layout.EtcdBackupCert, "Key": layout.KeyFile(layout.EtcdBackupCert),
+		"Endpoint": HostPort(address, layout.EtcdClientPort), "Authority": layout.EtcdCAFile, "Certificate": layout.EtcdBackupCert, "Key": layout.KeyFile(layout.EtcdBackupCert),
 	}
 }

@@ -33,7 +33,7 @@ func DefragmentAt(inv *inventory.Inventory) int64 {
 
 // DefragmentScript returns the script that defragments all members.
 func DefragmentScript(inv *inventory.Inventory) []byte {
-	settings := BackupSettings(inv)
+	settings := BackupSettings(inv, Localhost)
 	settings["Unused"] = DefragmentAt(inv)
 	return templates.New().Render(layout.DefragmentScript[1:], settings)
 }

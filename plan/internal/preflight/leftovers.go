@@ -10,6 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // installers lists other Kubernetes installers, each with a file that identifies it and its
@@ -79,9 +80,12 @@ grep -s -l -E ` + controlPlanePod + ` -- *`,
 			// The shell pattern * skips file names that begin with a dot, as the kubelet does.
 			Script: `cd ` + layout.ManifestDirectory + ` || exit
 for f in *; do [ -f "$f" ] && ! grep -q -E ` + controlPlanePod + ` "./$f" && printf '%s\n' "$f"; done`,
-			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
+			evaluate: func(p *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 				var found []model.Problem
 				for _, file := range foreignManifests(lines) {
+					if p.Has(host.Name, resource.File{Path: file}.ID()) { // a step block writes it
+						continue
+					}
 					found = append(found, model.Problem{
 						Code: "foreign-static-pod", Host: host.Name, Summary: fmt.Sprintf("the kubelet will run the static pod in %s, which kinstall does not manage", file),
 						Hint: "unless you need that pod, move the file out of that directory:\nmv " + model.ShellWord(file) + " /root/",

@@ -31,6 +31,10 @@ var (
 	services = []resource.ID{containerdID, kubeletID, layout.EtcdUnit, serverID, controllerID, schedulerID, proxyID}
 )
 
+// etcdProcessQuery lists the processes of etcd. On a host that is not a node, the name of etcd's pod
+// is unknown.
+var etcdProcessQuery = fact.Query{Kind: fact.KindCondition, Name: "etcd-process", Script: "grep -lsx etcd /proc/[0-9]*/comm"}
+
 // Queries returns the additional queries for a host of an imported cluster.
 func Queries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 	if inv.Cluster.ImportedFrom == "" {
@@ -42,7 +46,7 @@ func Queries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 		{Kind: fact.KindFile, Name: fact.OriginalsPath, Content: true},
 	}
 	if h.Has(inventory.RoleEtcd) {
-		queries = append(queries, resource.Process{Host: h.Name, Pod: etcdPod}.Query())
+		queries = append(queries, resource.Process{Host: h.Name, Pod: etcdPod}.Query(), etcdProcessQuery)
 	}
 	if h.Has(inventory.RoleMaster) {
 		queries = append(queries, keys.KubeadmQuery(), mountedQuery)
@@ -75,20 +79,39 @@ func (c Cluster) Adopt(observed model.Observed) (adopted []string) {
 	if c.Inventory.Cluster.ImportedFrom == "" {
 		return nil
 	}
-	for _, observations := range []map[string]model.Observation{observed.Hosts, observed.Elsewhere} {
-		for name, o := range observations {
-			if o.Err != nil {
-				continue
+	adopt := func(isKubeadms func(inventory.Host, fact.Set) bool) {
+		for _, observations := range []map[string]model.Observation{observed.Hosts, observed.Elsewhere} {
+			for name, o := range observations {
+				if h, _ := c.Host(name); o.Err == nil && isKubeadms(h, o.Facts) {
+					o.Facts.Host.State = c.firstState(h, o.Facts)
+					observations[name] = o
+					adopted = append(adopted, name)
+				}
+				if o.Err == nil {
+					adjustFacts(o.Facts)
+				}
 			}
-			if h, _ := c.Host(name); installedByKubeadm(o.Facts) && c.hasCA(o.Facts) {
-				o.Facts.Host.State = c.firstState(h, o.Facts)
-				observations[name] = o
-				adopted = append(adopted, name)
-			}
-			adjustFacts(o.Facts)
 		}
 	}
+	adopt(func(_ inventory.Host, facts fact.Set) bool { return installedByKubeadm(facts) && c.hasCA(facts) })
+	adopt(func(h inventory.Host, facts fact.Set) bool { return c.isExternalEtcd(observed, h, facts) })
 	return adopted
+}
+
+// isExternalEtcd reports whether a host has no state, is not a node, and runs a member of etcd that
+// the API server of an imported node uses.
+func (c Cluster) isExternalEtcd(observed model.Observed, h inventory.Host, facts fact.Set) bool {
+	if len(facts.Host.State.Resources) > 0 || h.IsNode() || !h.Has(inventory.RoleEtcd) || !hasEtcd(facts) {
+		return false
+	}
+	url := "https://" + component.HostPort(h.Address, layout.EtcdClientPort)
+	return len(c.hosts(observed, func(server fact.Set) bool { return isImported(server) && contains(server, serverID.Name(), url) })) > 0
+}
+
+// hasEtcd reports whether a host runs etcd as kubeadm's static pod, or as a unit.
+func hasEtcd(facts fact.Set) bool {
+	unit, _ := facts.Unit(layout.EtcdService)
+	return exists(facts, resource.KubeadmEtcdManifest) || unit.Running()
 }
 
 // hasCA reports whether a host trusts the CA in the pki directory.
@@ -114,12 +137,12 @@ func (c Cluster) firstState(h inventory.Host, facts fact.Set) fact.State {
 		state.Host = strings.TrimPrefix(certificate.Subject.CommonName, "system:node:")
 	}
 	for _, id := range services {
-		has := true
+		has := installedByKubeadm(facts)
 		switch {
 		case id == proxyID:
 			has = component.OnProxied(c.Inventory, h)
 		case id == layout.EtcdUnit:
-			has = h.Has(inventory.RoleEtcd) && exists(facts, resource.KubeadmEtcdManifest)
+			has = h.Has(inventory.RoleEtcd) && hasEtcd(facts)
 		case id.Kind() == resource.KindStaticPod:
 			has = h.Has(inventory.RoleMaster) && exists(facts, id.Name())
 		}
@@ -141,7 +164,9 @@ func isKubeadms(facts fact.Set, id resource.ID) bool {
 
 // adjustFacts changes the facts that describe the services which kubeadm still runs on a host.
 func adjustFacts(facts fact.Set) {
-	if pod, _ := facts.Pod(etcdPod); pod.Running && isKubeadms(facts, layout.EtcdUnit) {
+	pod, _ := facts.Pod(etcdPod)
+	processes, _ := facts.Condition(etcdProcessQuery.Name)
+	if (pod.Running || len(processes) > 0 && exists(facts, resource.KubeadmEtcdManifest)) && isKubeadms(facts, layout.EtcdUnit) {
 		showRunning(facts, layout.EtcdService)
 	}
 	if isKubeadms(facts, proxyID) {

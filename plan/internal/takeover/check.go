@@ -111,7 +111,8 @@ func (c Cluster) Conflicts(observed model.Observed) []string {
 			_, recorded := facts.Host.State.Record(string(id))
 			return h.Has(role) != (recorded || exists(facts, manifest) && !h.Has(role))
 		}
-		return isPending(facts) && (!h.IsNode() || differs(inventory.RoleMaster, serverID, serverID.Name()) || differs(inventory.RoleEtcd, layout.EtcdUnit, resource.KubeadmEtcdManifest))
+		_, node := facts.Host.State.Record(string(kubeletID))
+		return isPending(facts) && (h.IsNode() != node || differs(inventory.RoleMaster, serverID, serverID.Name()) || differs(inventory.RoleEtcd, layout.EtcdUnit, resource.KubeadmEtcdManifest))
 	})
 	onHosts("another etcd.version than the one on %s", func(_ inventory.Host, facts fact.Set) bool {
 		manifest, _ := facts.File(resource.KubeadmEtcdManifest)
@@ -132,7 +133,8 @@ func (c Cluster) Conflicts(observed model.Observed) []string {
 // Begun reports whether kinstall runs a service on any host.
 func (c Cluster) Begun(observed model.Observed) bool {
 	return len(c.hosts(observed, func(facts fact.Set) bool {
-		return len(facts.Host.State.Resources) > 0 && !isKubeadms(facts, containerdID)
+		_, node := facts.Host.State.Record(string(kubeletID))
+		return node && !isKubeadms(facts, containerdID)
 	})) > 0
 }
 
@@ -141,7 +143,7 @@ var handovers = map[resource.ID][]resource.Field{
 	kubeletID: {{Name: "masks", After: resource.KubeadmDropIn}},
 	proxyID:   {{Name: "runs as", Before: "pod of the DaemonSet", After: "unit"}},
 	layout.EtcdUnit: {
-		{Name: "runs as", Before: "static pod", After: "unit, with the same data"},
+		{Name: "runs as", After: "kinstall's unit, with the same data"},
 		{Name: "suspends", After: "the API servers for up to 3 s, if this member must transfer its leadership"},
 	},
 }

@@ -26,7 +26,7 @@ func changedSettings(id resource.ID, text resource.Text, facts fact.Set) []resou
 	switch {
 	case id.Kind() == resource.KindStaticPod && isKubeadms(facts, id):
 		before, after = flagsIn(podFlag, text.Before), flagsIn(podFlag, text.After)
-	case id.Name() == layout.EtcdConfig && isKubeadms(facts, layout.EtcdUnit):
+	case id.Name() == layout.EtcdConfig && isKubeadms(facts, layout.EtcdUnit) && exists(facts, resource.KubeadmEtcdManifest):
 		manifest, _ := facts.File(resource.KubeadmEtcdManifest)
 		before, after = flagsIn(podFlag, resource.Text{Before: string(manifest.Content)}.Redacted().Before), flagsIn(etcdFlag, text.After)
 		maps.DeleteFunc(before, func(flag, _ string) bool { // these are in other files, and don't change

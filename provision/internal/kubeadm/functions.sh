@@ -40,6 +40,7 @@ stop() {
 	fi
 }
 need_image() { # MANIFEST: fails if the kubelet's garbage collection has removed the original pod's image
+	[ -e "$originals/files$1" ] || return 0
 	image=$(sed -n 's|^ *image: *"\{0,1\}\([^ "/]*\.[^ "/]*/[^ "]*\).*|\1|p' "$originals/files$1" | head -n 1)
 	if [ -n "$image" ] && images=$(ctr -n k8s.io images ls -q 2>/dev/null) && ! printf '%s\n' "$images" | grep -qxF -- "$image"; then
 		echo "kubeadm's image is no longer on the host; pull it first: crictl pull $image" >&2

@@ -38,7 +38,7 @@ func StopEtcdPod(dataDir string) string {
 	return fmt.Sprintf(`systemctl enable --quiet -- %[1]s
 systemctl stop -- %[1]s
 rm -f -- %[2]s
-sync -- %[3]s
+[ ! -d %[3]s ] || sync -- %[3]s
 if ! flock -w $((90 * ${timeout_factor:-1})) %[4]s true; then
 	echo "kubeadm's etcd pod does not stop; check the kubelet's log" >&2
 	exit 1
@@ -95,6 +95,7 @@ func ReturnScript(id resource.ID, files []string, etcdDataDir string) string {
 		restore(slices.DeleteFunc(slices.Clone(files), func(file string) bool { return strings.HasPrefix(file, "/usr/local/bin/") })...)
 		restore(resource.KubeadmEtcdManifest)
 		b.WriteString(service.DaemonReload)
+		fmt.Fprintf(&b, "[ -e %s ] || systemctl enable --now --no-block --quiet -- %s\n", resource.KubeadmEtcdManifest, name) // an external etcd had a unit
 	case name == ProxyUnit:
 		fmt.Fprintf(&b, "stop %s\n", name)
 		restore(files...)

@@ -15,25 +15,32 @@ import (
 
 // certificates copies the CAs and the service account key, and keeps the API servers' SANs.
 func (c *converter) certificates() {
-	for _, ca := range [][2]string{{"ca", "kubernetes-ca"}, {"etcd/ca", "etcd-ca"}, {"front-proxy-ca", "front-proxy-ca"}} {
-		certificate := c.copyKey(ca[0]+".crt", ca[1]+".crt", true)
-		key := c.copyKey(ca[0]+".key", ca[1]+".key", false)
-		switch {
+	for _, ca := range []struct {
+		name  string
+		files func(suffix string) []hostFile
+	}{
+		{"kubernetes-ca", func(suffix string) []hostFile { return c.pkiFiles("ca" + suffix) }},
+		{"etcd-ca", c.etcdCAFiles},
+		{"front-proxy-ca", func(suffix string) []hostFile { return c.pkiFiles("front-proxy-ca" + suffix) }},
+	} {
+		keys := ca.files(".key")
+		certificate, key := c.copyKey(ca.files(".crt"), ca.name+".crt", true), c.copyKey(keys, ca.name+".key", false)
+		switch name := keys[len(keys)-1].path; {
 		case certificate == nil:
 		case key == nil && !c.settings.has("pki", "signer"):
-			c.refuse(nil, "Copy the key to a control-plane node for the import, or add a pki.signer block to a -settings file.", "No control-plane node has %s/%s.key (an external CA).", pkiDir, ca[0])
+			c.refuse(nil, "Copy the key to a control-plane node for the import, or add a pki.signer block to a -settings file.", "No control-plane node has %s (an external CA).", name)
 		case key != nil:
 			if _, err := tls.X509KeyPair(certificate, key); err != nil {
-				c.refuse(nil, "Restore the matching files.", "%s/%s.key is not the key of the first certificate in %[2]s.crt.", pkiDir, ca[0])
+				c.refuse(nil, "Restore the matching files.", "%s is not the key of the CA's first certificate.", name)
 			}
 		}
 	}
-	c.copyKey("sa.key", "service-account.key", true)
-	c.copyKey("sa.pub", "service-account.pub", true)
+	c.copyKey(c.pkiFiles("sa.key"), "service-account.key", true)
+	c.copyKey(c.pkiFiles("sa.pub"), "service-account.pub", true)
 
 	var sans []string
 	for _, n := range c.masters {
-		certificate := n.certificate("apiserver.crt")
+		certificate := n.certificate(pkiDir + "/apiserver.crt")
 		if certificate == nil {
 			c.refuse(n, "Run `kubeadm init phase certs apiserver`.", "%s/apiserver.crt is missing or invalid.", pkiDir)
 			continue
@@ -44,42 +51,64 @@ func (c *converter) certificates() {
 		if n == c.masters[0] {
 			c.tree.child("pki", "").setUnless("key_algorithm", algorithmOf(certificate), "ecdsa-p256")
 		}
-		for _, file := range []string{"etcd/server.crt", "etcd/peer.crt"} {
-			if certificate := n.certificate(file); certificate != nil {
-				for _, name := range namesExcept(certificate, []string{n.Name, n.address.String(), "localhost", "127.0.0.1", "::1"}) {
+	}
+	slices.Sort(sans)
+	c.clusterSection().set("cert_sans", slices.Compact(sans))
+
+	implied := []string{"localhost", "127.0.0.1", "::1"}
+	for _, n := range c.members { // members often share one certificate
+		implied = append(implied, n.Name, strings.ToLower(n.Hostname), n.address.String())
+	}
+	for _, n := range c.members {
+		for _, flag := range []string{"cert-file", "peer-cert-file"} {
+			if certificate := n.certificate(n.etcdFile(flag)); certificate != nil {
+				for _, name := range namesExcept(certificate, implied) {
 					c.report(n, "etcd.san:"+name, "Point etcd's clients to the node's name or address, then accept this.", "etcd's certificates have the SAN %s, and the inventory has no attribute for it.", name)
 				}
 			}
 		}
 	}
-	slices.Sort(sans)
-	c.clusterSection().set("cert_sans", slices.Compact(sans))
 }
 
-// copyKey adds a file of kubeadm's PKI to the pki directory. All control-plane nodes that have the
-// file must agree. It returns nil if no node has the file.
-func (c *converter) copyKey(from, to string, required bool) []byte {
-	var first []byte
+// hostFile is a path on a host.
+type hostFile struct {
+	*node
+	path string
+}
+
+// pkiFiles returns a file of kubeadm's PKI on each control-plane node.
+func (c *converter) pkiFiles(name string) []hostFile {
+	var files []hostFile
 	for _, n := range c.masters {
-		content, ok := n.read(pkiDir + "/" + from)
+		files = append(files, hostFile{n, pkiDir + "/" + name})
+	}
+	return files
+}
+
+// copyKey adds a file to the pki directory. All of its copies that exist must agree. It returns nil
+// if there is none.
+func (c *converter) copyKey(from []hostFile, to string, required bool) []byte {
+	var first []byte
+	for _, f := range from {
+		content, ok := f.read(f.path)
 		switch {
 		case !ok:
 		case first == nil:
 			first = content
 			c.PKI[to] = File{Content: content, Secret: strings.HasSuffix(to, ".key")}
 		case !bytes.Equal(bytes.TrimSpace(content), bytes.TrimSpace(first)):
-			c.refuse(n, "Finish the rotation, so that all control-plane nodes have the same file.", "%s/%s differs between the control-plane nodes.", pkiDir, from)
+			c.refuse(f.node, "Finish the rotation, so that all hosts have the same file.", "%s differs between the hosts.", f.path)
 		}
 	}
 	if block, _ := pem.Decode(first); block == nil && (required || first != nil) {
-		c.refuse(nil, "Restore the file. kinstall supports no other certificatesDir.", "%s/%s is missing or invalid.", pkiDir, from)
+		c.refuse(nil, "Restore the file. kinstall supports no other certificatesDir.", "%s is missing or invalid.", from[0].path)
 		return nil
 	}
 	return first
 }
 
 func (n *node) certificate(name string) *x509.Certificate {
-	content, _ := n.read(pkiDir + "/" + name)
+	content, _ := n.read(name)
 	block, _ := pem.Decode(content)
 	if block == nil {
 		return nil

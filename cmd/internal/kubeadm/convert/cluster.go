@@ -2,6 +2,7 @@ package convert
 
 import (
 	"encoding/json"
+	"net/netip"
 	"path"
 	"slices"
 	"strings"
@@ -14,6 +15,8 @@ import (
 type Cluster struct {
 	Nodes []corev1.Node
 	Hosts map[string]*Host // by node name
+	// EtcdHosts has the machines that the function EtcdHosts names.
+	EtcdHosts map[netip.Addr]*Host
 	// KubeletConfigs has the answer of each node's kubelet to /configz, or nil, in the order of Nodes.
 	KubeletConfigs []json.RawMessage
 
@@ -50,6 +53,8 @@ const (
 	ContainerdLimit    = "containerd-limit"
 	RuncVersion        = "runc-version"
 	CNIVersion         = "cni-version"
+	EtcdVersion        = "etcd-version"
+	Machine            = "machine"
 )
 
 // Process is the command line and the environment of a process.

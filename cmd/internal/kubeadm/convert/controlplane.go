@@ -100,10 +100,17 @@ func (k *component) apiServer() {
 	for _, flag := range []string{"advertise-address", "service-cluster-ip-range", "etcd-servers"} {
 		delete(k.args, flag) // converted with the cluster block and etcd
 	}
+	// kinstall issues its own certificate for etcd, so the pod needs no mount of the old files.
+	for _, flag := range []string{"etcd-cafile", "etcd-certfile", "etcd-keyfile"} {
+		if m, file := k.pod.resolve(take(k.args, flag)); m != nil && !inTree(file, pkiDir) {
+			for _, name := range append(k.node.glob(m.hostPath+"/*"), file) {
+				k.consumed[name] = true
+			}
+		}
+	}
 	dropDefaults(k.args, map[string]string{
 		"allow-privileged": "true", "enable-bootstrap-token-auth": "true", "secure-port": "6443", "bind-address": "0.0.0.0", "etcd-prefix": "/registry",
 		"client-ca-file": pkiDir + "/ca.crt", "tls-cert-file": pkiDir + "/apiserver.crt", "tls-private-key-file": pkiDir + "/apiserver.key",
-		"etcd-cafile": pkiDir + "/etcd/ca.crt", "etcd-certfile": pkiDir + "/apiserver-etcd-client.crt", "etcd-keyfile": pkiDir + "/apiserver-etcd-client.key",
 		"kubelet-client-certificate": pkiDir + "/apiserver-kubelet-client.crt", "kubelet-client-key": pkiDir + "/apiserver-kubelet-client.key",
 		"kubelet-certificate-authority": pkiDir + "/ca.crt", "kubelet-preferred-address-types": "InternalIP,ExternalIP,Hostname",
 		"proxy-client-cert-file": pkiDir + "/front-proxy-client.crt", "proxy-client-key-file": pkiDir + "/front-proxy-client.key",

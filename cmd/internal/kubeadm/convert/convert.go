@@ -53,6 +53,8 @@ type converter struct {
 	*Result
 	cluster        *Cluster
 	nodes, masters []*node
+	members        []*node  // of etcd
+	etcdHosts      []*block // the members that are not nodes
 	kubeadm        kubeadmConfig
 	version        string
 	domain         string
@@ -70,7 +72,7 @@ type node struct {
 	pods    map[string]*pod // kubeadm's static pods, by component
 	kubelet leaves          // the kubelet's configuration
 	flags   map[string]string
-	kubeVIP bool // the node runs kube-vip as a static pod
+	kubeVIP string // the file name of kube-vip's static pod, or ""
 }
 
 // kubeadmConfig holds the parts of the ClusterConfiguration that no host stores.
@@ -113,6 +115,7 @@ func Convert(cluster *Cluster, settings *Settings) *Result {
 	c.clusterBlock()
 	c.tree.child("network", "external").required = true
 	c.endpoint()
+	c.findMembers()
 	c.certificates()
 	c.etcd()
 	c.controlPlane()
@@ -122,9 +125,11 @@ func Convert(cluster *Cluster, settings *Settings) *Result {
 	c.runtimes()
 	c.inotifyLimits()
 	c.metricsServices()
+	c.kubeVIP()
 	for _, n := range c.nodes {
 		c.host(n)
 	}
+	c.tree.blocks = append(c.tree.blocks, c.etcdHosts...)
 	return c.Result
 }
 

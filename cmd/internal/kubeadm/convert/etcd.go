@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"bytes"
 	"cmp"
 	"maps"
 	"net/netip"
@@ -15,15 +16,19 @@ func etcdURL(address netip.Addr, port uint16) string {
 }
 
 func (c *converter) etcd() {
-	members := slices.DeleteFunc(slices.Clone(c.masters), func(n *node) bool { return n.pods[etcd] == nil })
-	stacked := []string{"https://127.0.0.1:2379", "https://[::1]:2379", "https://localhost:2379"}
-	for _, n := range members {
-		stacked = append(stacked, etcdURL(n.address, 2379))
-	}
+	members := c.members
 	for _, n := range c.masters {
-		servers := strings.Split(n.pods[apiServer].flags["etcd-servers"], ",")
-		if len(members) == 0 || slices.ContainsFunc(servers, func(s string) bool { return !slices.Contains(stacked, s) }) {
-			c.refuse(n, "Move etcd into static pods on the control-plane nodes first.", "The API server uses an external etcd, and the import supports only stacked etcd.")
+		var known []string
+		if n.pods[etcd] != nil {
+			known = []string{"https://127.0.0.1:2379", "https://[::1]:2379", "https://localhost:2379"}
+		}
+		for _, m := range members {
+			known = append(known, etcdURL(m.address, 2379))
+		}
+		for server := range strings.SplitSeq(n.pods[apiServer].flags["etcd-servers"], ",") {
+			if !slices.Contains(known, server) {
+				c.refuse(n, "List the members as https://ADDRESS:2379 in the API server's --etcd-servers. kinstall supports no DNS name, proxy or other port there.", "The API server uses etcd at %s, where the import found no member.", server)
+			}
 		}
 	}
 	if len(members) == 0 {
@@ -76,11 +81,25 @@ func (c *converter) etcdArgs(n *node, version string) leaves {
 		delete(flags, name) // a member that has data ignores them
 	}
 	client, peer := etcdURL(n.address, 2379), etcdURL(n.address, 2380)
+	// kinstall issues new certificates, and has one CA for clients and peers.
+	clients, _ := n.read(n.etcdFile("trusted-ca-file"))
+	if peers, _ := n.read(n.etcdFile("peer-trusted-ca-file")); bytes.Equal(peers, clients) {
+		for _, name := range []string{"cert-file", "key-file", "trusted-ca-file"} {
+			delete(flags, name)
+			delete(flags, "peer-"+name)
+		}
+	} else {
+		c.refuse(n, "Use one CA for both.", "etcd has different CAs for its clients and its peers.")
+	}
+	if flags["client-cert-auth"] == "" {
+		c.note("etcd requires client certificates after the takeover.")
+	}
+	if !slices.ContainsFunc(strings.Split(flags["listen-client-urls"], ","), func(url string) bool { return url != client && url != "https://127.0.0.1:2379" }) {
+		delete(flags, "listen-client-urls")
+	}
 	dropDefaults(flags, map[string]string{
 		"name": n.Name, "advertise-client-urls": client, "initial-advertise-peer-urls": peer, "listen-peer-urls": peer,
-		"listen-client-urls": "https://127.0.0.1:2379," + client, "listen-metrics-urls": "http://127.0.0.1:2381",
-		"cert-file": dir + "/server.crt", "key-file": dir + "/server.key", "trusted-ca-file": dir + "/ca.crt", "client-cert-auth": "true",
-		"peer-cert-file": dir + "/peer.crt", "peer-key-file": dir + "/peer.key", "peer-trusted-ca-file": dir + "/ca.crt", "peer-client-cert-auth": "true",
+		"listen-metrics-urls": "http://127.0.0.1:2381", "client-cert-auth": "true", "peer-client-cert-auth": "true",
 		"feature-gates": "InitialCorruptCheck=true", "watch-progress-notify-interval": "5s",
 		"experimental-initial-corrupt-check": "true", "experimental-watch-progress-notify-interval": "5s",
 		"auto-tls": "false", "peer-auto-tls": "false",

@@ -145,9 +145,9 @@ func (c *converter) endpoint() {
 		addresses = append(addresses, strings.Fields(n.Output[EndpointAddresses])...)
 	}
 	holdsVIP := func(n *node) bool {
-		return n.kubeVIP || slices.ContainsFunc(addresses, func(a string) bool { return strings.Contains(n.Output[Addresses], " "+a+"/") })
+		return n.kubeVIP != "" || slices.ContainsFunc(addresses, func(a string) bool { return strings.Contains(n.Output[Addresses], " "+a+"/") })
 	}
-	if len(c.masters) == 1 || port != strconv.Itoa(inventory.APIPort) || !slices.ContainsFunc(c.masters, holdsVIP) {
+	if len(c.masters) == 1 && c.masters[0].kubeVIP == "" || port != strconv.Itoa(inventory.APIPort) || !slices.ContainsFunc(c.masters, holdsVIP) {
 		c.tree.child("load_balancer", "external").required = true
 	}
 }
@@ -167,9 +167,9 @@ func (c *converter) host(n *node) {
 	roles := []string{"worker"}
 	if n.isMaster() {
 		roles = []string{"control-plane"}
-		if n.pods[etcd] != nil {
-			roles = []string{"etcd", "control-plane"}
-		}
+	}
+	if n.pods[etcd] != nil {
+		roles = slices.Insert(roles, 0, "etcd")
 	}
 	b.set("roles", roles)
 	if !strings.EqualFold(n.Hostname, n.Name) {

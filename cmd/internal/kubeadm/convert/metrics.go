@@ -6,7 +6,7 @@ import "k8s.io/apimachinery/pkg/labels"
 func (c *converter) metricsServices() {
 	replaced := map[string]labels.Set{}
 	for _, n := range c.masters {
-		if p := n.pods[etcd]; p != nil {
+		if p := n.pods[etcd]; p != nil && len(p.Labels) > 0 {
 			replaced[etcd] = p.Labels
 		}
 	}

@@ -109,10 +109,8 @@ func (c *converter) readPods(n *node) {
 			content, _ := n.read(file)
 			if p, err := parsePod(content); err == nil && blockOf(p.Name) != "" {
 				c.refuse(n, "Move the file out of the directory.", "%s is a second manifest of %s, and the kubelet may run either one.", file, p.Name)
-			} else if strings.Contains(string(content), "kube-vip") {
-				n.kubeVIP = true
-				c.report(n, "static-pod:"+name, "Accept this, and later replace kube-vip with a load_balancer block that has a vip.",
-					"%s (kube-vip) keeps running, but kinstall does not manage it, copy it to new nodes, or renew the kubeconfig that it mounts.", file)
+			} else if strings.Contains(string(content), "kube-vip") && n.kubeVIP == "" {
+				n.kubeVIP = name
 			} else {
 				c.report(n, "static-pod:"+name, "Accept this and maintain the file yourself, or run the pod as a DaemonSet.",
 					"%s keeps running, but kinstall does not manage it or copy it to new nodes.", file)

@@ -22,8 +22,8 @@ type Connection interface {
 
 // Reader reads a cluster.
 type Reader struct {
-	// Connect connects to a node. The name "" means the control-plane node at which the discovery
-	// starts. The caller closes the connections.
+	// Connect connects to a host. The name "" means the control-plane node at which the discovery
+	// starts, and an etcd host has its address as its name. The caller closes the connections.
 	Connect     func(ctx context.Context, name string, address netip.Addr) (Connection, error)
 	Settings    *convert.Settings
 	Parallelism int
@@ -47,30 +47,38 @@ func (r Reader) Read(ctx context.Context) (*convert.Result, error) {
 	if err := convert.CheckNodes(cluster.Nodes); err != nil {
 		return nil, err
 	}
-	machines := make([]*machine, len(cluster.Nodes))
-	for i, node := range cluster.Nodes {
+	var machines []*machine
+	for _, node := range cluster.Nodes {
+		m := &machine{}
 		if node.Name == entry.host.NodeName() {
-			machines[i] = entry
+			m = entry
 			r.Settings.SetEntry(node.Name, convert.NodeAddress(node))
 		}
+		m.name, m.address, machines = node.Name, convert.NodeAddress(node), append(machines, m)
 	}
-	err = r.each(len(machines), func(i int) error {
-		if machines[i] != nil {
+	for _, address := range convert.EtcdHosts(entry.host, cluster.Nodes) {
+		machines = append(machines, &machine{name: address.String(), address: address})
+	}
+	err = r.each(len(machines), func(i int) (err error) {
+		m := machines[i]
+		if m == entry {
 			return nil
 		}
-		connection, err := r.Connect(ctx, cluster.Nodes[i].Name, convert.NodeAddress(cluster.Nodes[i]))
-		if err != nil {
+		if m.connection, err = r.Connect(ctx, m.name, m.address); err != nil {
 			return err
 		}
-		machines[i] = &machine{connection: connection}
-		return machines[i].inspect(ctx)
+		return m.inspect(ctx)
 	})
 	if err != nil {
 		return nil, err
 	}
-	cluster.Hosts = map[string]*convert.Host{}
-	for i, node := range cluster.Nodes {
-		cluster.Hosts[node.Name] = machines[i].host
+	cluster.Hosts, cluster.EtcdHosts = map[string]*convert.Host{}, map[netip.Addr]*convert.Host{}
+	for i, m := range machines {
+		if i < len(cluster.Nodes) {
+			cluster.Hosts[m.name] = m.host
+		} else {
+			cluster.EtcdHosts[m.address] = m.host
+		}
 	}
 	for range maxRounds {
 		result := convert.Convert(cluster, r.Settings)

@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,12 +28,15 @@ const (
 var functions string
 
 var inspection = shell.Set("addresses", convert.Addresses, "endpoint_addresses", convert.EndpointAddresses, "containerd_defaults", convert.ContainerdDefaults,
-	"containerd_dump", convert.ContainerdDump, "containerd_limit", convert.ContainerdLimit, "runc_version", convert.RuncVersion, "cni_version", convert.CNIVersion) + inspectScript
+	"containerd_dump", convert.ContainerdDump, "containerd_limit", convert.ContainerdLimit, "runc_version", convert.RuncVersion, "cni_version", convert.CNIVersion,
+	"etcd_version", convert.EtcdVersion, "machine", convert.Machine) + inspectScript
 
 //go:embed inspect.sh
 var inspectScript string
 
 type machine struct {
+	name       string
+	address    netip.Addr
 	connection Connection
 	host       *convert.Host
 }

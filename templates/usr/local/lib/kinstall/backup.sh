@@ -8,7 +8,7 @@ set -eu
 umask 077
 change=${1-}
 cd -- {{sh .Directory}}
-export ETCDCTL_ENDPOINTS=https://127.0.0.1:{{.Port}}
+export ETCDCTL_ENDPOINTS=https://{{.Endpoint}}
 export ETCDCTL_CACERT={{sh .Authority}} ETCDCTL_CERT={{sh .Certificate}} ETCDCTL_KEY={{sh .Key}}
 # The defaults, 2 s and 5 s, are too short for a busy or slow host.
 export ETCDCTL_DIAL_TIMEOUT=30s ETCDCTL_COMMAND_TIMEOUT=30s

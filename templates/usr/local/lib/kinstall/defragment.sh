@@ -7,7 +7,7 @@
 set -eu
 export ETCDCTL_CACERT={{sh .Authority}} ETCDCTL_CERT={{sh .Certificate}} ETCDCTL_KEY={{sh .Key}}
 export ETCDCTL_DIAL_TIMEOUT=30s ETCDCTL_COMMAND_TIMEOUT=30s
-own=https://127.0.0.1:{{.Port}}
+own=https://{{.Endpoint}}
 {{template "lock-host"}}
 
 # status prints a line for this member, or with --cluster for each, the leader's last: 1 if it
