@@ -36,6 +36,7 @@ linters:
           # The ordinary apply does not know the other commands. One file in each package connects them.
           files: ["**/plan/**", "**/provision/**", "!**/plan/commands.go", "!**/provision/appliers.go", "!**/provision/api.go", "!$test"]
           deny:
+            - {pkg: github.com/kinstall/kinstall/plan/internal/migrate, desc: use an extension point}
             - {pkg: github.com/kinstall/kinstall/plan/internal/reboot, desc: use an extension point}
             - {pkg: github.com/kinstall/kinstall/plan/internal/renew, desc: use an extension point}
             - {pkg: github.com/kinstall/kinstall/plan/internal/reset, desc: use an extension point}
@@ -43,6 +44,7 @@ linters:
             - {pkg: github.com/kinstall/kinstall/plan/internal/rotate, desc: use an extension point}
             - {pkg: github.com/kinstall/kinstall/plan/internal/takeover, desc: use an extension point}
             - {pkg: github.com/kinstall/kinstall/provision/internal/kubeadm, desc: use an extension point}
+            - {pkg: github.com/kinstall/kinstall/provision/internal/migrate, desc: use an extension point}
             - {pkg: github.com/kinstall/kinstall/provision/internal/reboot, desc: use an extension point}
             - {pkg: github.com/kinstall/kinstall/provision/internal/reset, desc: use an extension point}
             - {pkg: github.com/kinstall/kinstall/provision/internal/restore, desc: use an extension point}

@@ -102,6 +102,9 @@ const EtcdClient = component.EtcdClient
 // APIServerCertificate is the path of an API server's serving certificate.
 const APIServerCertificate = layout.APIServerCertificate
 
+// CNIConfig is the CNI configuration of the built-in pod networks.
+const CNIConfig = layout.CNIConfig
+
 // ManifestDirectory is where the kubelet finds its static pods.
 const ManifestDirectory = layout.ManifestDirectory
 

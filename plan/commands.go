@@ -4,6 +4,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/apply"
 	"github.com/kinstall/kinstall/plan/internal/keys"
+	"github.com/kinstall/kinstall/plan/internal/migrate"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/reboot"
 	"github.com/kinstall/kinstall/plan/internal/renew"
@@ -20,7 +21,7 @@ import (
 // planner returns the planner of the plan's command.
 func (p *Plan) planner() apply.Planner {
 	if p.command == nil {
-		return takeover.Planner{Planner: apply.Ordinary{}}
+		return takeover.Planner{Planner: migrate.Planner{}}
 	}
 	return p.command
 }

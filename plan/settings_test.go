@@ -63,6 +63,10 @@ func settingsPlan(t *testing.T, e edits) *Plan {
 	}
 	files := operatorFiles(inv)
 	for _, a := range inv.Addons { // each add-on is a DaemonSet with the name of its file
+		if a.Chart != "" {
+			files[component.Rendered(a)] = nil
+			continue
+		}
 		files[a.Manifests[0]] = []byte("{apiVersion: apps/v1, kind: DaemonSet, metadata: {namespace: kube-system, name: " + strings.TrimPrefix(a.Manifests[0], "/") + "}}")
 	}
 	if tokens := component.StaticTokens(inv); tokens != "" {

@@ -15,6 +15,7 @@ import (
 	"github.com/kinstall/kinstall/provision/internal/drain"
 	"github.com/kinstall/kinstall/provision/internal/hostapply"
 	"github.com/kinstall/kinstall/provision/internal/kubeadm"
+	"github.com/kinstall/kinstall/provision/internal/migrate"
 	"github.com/kinstall/kinstall/provision/internal/objects"
 	"github.com/kinstall/kinstall/provision/internal/reboot"
 	"github.com/kinstall/kinstall/provision/internal/reset"
@@ -78,6 +79,7 @@ func (e *Executor) connect(delta *plan.Delta) {
 	restorer := &restore.Appliers{Session: s, Files: files, Snapshots: e.Snapshots}
 	maintenance := &drain.Maintenance{Session: s}
 	rebooter := &reboot.Appliers{Session: s, Checks: checks, Nodes: nodes, Maintenance: maintenance, UpgradePackages: installer.UpgradePackages}
+	migration := &migrate.Appliers{Session: s, Checks: checks, Nodes: nodes, Maintenance: maintenance, Install: addons.Interim}
 	e.session, e.delta = s, delta
 	e.parts = parts{
 		checks: checks, nodes: nodes, files: files, software: installer, daemons: daemon, objects: addons,
@@ -129,6 +131,7 @@ func (e *Executor) connect(delta *plan.Delta) {
 		apply(daemon.EncryptionStage),
 		apply(hostapply.PKICopy),
 		apply(takeover.Takeover),
+		apply(migration.Migration),
 		// These resources are applied on the workstation.
 		apply(hostapply.Authority),
 		apply(hostapply.LockFile),

@@ -62,6 +62,9 @@ func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
 			result.Open = "runs only if the image is missing, which is checked during apply; " + result.Open
 		}
 		return result
+	case resource.Migration:
+		result.Open = "after the drain, Cilium's CNI configuration replaces kinstall's in /etc/cni/net.d"
+		return result
 	case resource.ServingCertificate, resource.RotatedCertificate:
 		if deferred {
 			result.Open = "nothing: the kubelet requests the certificate, and receives it if the request matches the inventory"

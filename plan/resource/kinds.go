@@ -53,6 +53,8 @@ const (
 	KindPKICopy          Kind = "pki-copy" // PKICopy
 	// KindTakeover is the kind of Takeover, which also has steps on the cluster's API.
 	KindTakeover Kind = "takeover"
+	// KindMigration is the kind of Migration, which also has a step on the cluster's API.
+	KindMigration Kind = "migration"
 	// On the local machine.
 	KindAuthority Kind = "authority" // Authority
 	KindLockFile  Kind = "lock"      // LockFile
@@ -180,6 +182,7 @@ var descriptors = map[Kind]Descriptor{
 	KindEncryptionStage:    {RecordAtOnce: true, AfterSnapshot: true},
 	KindPKICopy:            {Removable: true},
 	KindTakeover:           {Slow: true, AfterSnapshot: true},
+	KindMigration:          {OwnTimeouts: true},
 
 	KindAuthority:     {Scope: ScopeOperator},
 	KindLockFile:      {Scope: ScopeOperator},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/netip"
 	"regexp"
 	"slices"
 	"strings"
@@ -122,6 +123,38 @@ func (c *Client) DeletePodsOn(ctx context.Context, workload, node string) error 
 		return c.pods.Pods(namespace).DeleteCollection(ctx, metav1.DeleteOptions{}, metav1.ListOptions{
 			LabelSelector: labels.Set{"k8s-app": app}.String(), FieldSelector: fields.OneTermEqualSelector("spec.nodeName", node).String(),
 		})
+	})
+}
+
+// ReplacePods deletes the pods of a node whose address is outdated. It returns when they are gone, and
+// the node's pod of a workload (NAMESPACE/K8S-APP) has a current address.
+func (c *Client) ReplacePods(ctx context.Context, node, workload string, outdated func(netip.Addr) bool) error {
+	return c.retry(ctx, "replace the pods on "+node, nil, func(ctx context.Context) error {
+		var old []*corev1.Pod
+		started := false
+		err := c.EachPod(ctx, "", node, func(pod *corev1.Pod) {
+			switch address, err := netip.ParseAddr(pod.Status.PodIP); {
+			case err != nil || pod.Spec.HostNetwork:
+			case outdated(address):
+				old = append(old, pod.DeepCopy())
+			case pod.Namespace+"/"+pod.Labels["k8s-app"] == workload && pod.DeletionTimestamp == nil:
+				started = true
+			}
+		})
+		for _, pod := range old {
+			if err == nil && pod.DeletionTimestamp == nil {
+				err = c.pods.Pods(pod.Namespace).Delete(ctx, pod.Name, *metav1.NewPreconditionDeleteOptions(string(pod.UID)))
+			}
+		}
+		switch {
+		case err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err):
+			return err
+		case len(old) > 0:
+			return notYetError{fmt.Errorf("pod %s/%s still has the address %s", old[0].Namespace, old[0].Name, old[0].Status.PodIP)}
+		case !started:
+			return notYetError{fmt.Errorf("the pod of %s does not start", workload)}
+		}
+		return nil
 	})
 }
 

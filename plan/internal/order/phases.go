@@ -137,7 +137,7 @@ var (
 	PhaseAddons = &Phase{
 		Title: "add-ons", Name: "addons", Changes: "the network policy controller, and the objects of `addon` blocks", Check: "their pods are ready",
 		Gates: []resource.CheckKind{resource.CheckAddon},
-		Kinds: []resource.Kind{resource.KindRelease, resource.KindAddon},
+		Kinds: []resource.Kind{resource.KindRelease, resource.KindAddon, resource.KindMigration},
 	}
 	PhaseSteps = &Phase{
 		Title: "steps", Changes: "packages, files, units and commands of `step` blocks; a step with `before` belongs to the preparation phase", Check: "each unit is running before the next host is changed",
@@ -258,7 +258,7 @@ func (g *Graph) HandsOverVIP(r resource.Orphan) bool {
 // listed looks up a step's phase by the step's rolling update group, health check type
 // or resource type. It returns nil if no phase matches.
 func (g *Graph) listed(s *model.Step) *Phase {
-	if s.Rollout != nil {
+	if s.Rollout != nil && s.Rollout.Group != "" {
 		return g.phaseOfGroup(s.Rollout.Group)
 	}
 	if gate, ok := s.Resource.(resource.Gate); ok {

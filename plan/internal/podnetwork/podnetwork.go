@@ -88,13 +88,7 @@ func Check(v model.View, items []model.Item) []model.Problem {
 		final.Change.Action = resource.NoOp
 		return []model.Problem{{Code: CodeUnchecked, Host: model.Cluster, Summary: "apply does not check the new pod network", Hint: "reboot all nodes afterwards, and run `kinstall status`"}}
 	case addon != nil || Provided(inv, v.Observed.Cluster):
-		gate.Asks = slices.Concat(gate.Asks, nodes)
-		if final.Step.Resource = gate; addon != nil {
-			final.Step.After = model.SortedIDs(append(slices.Clone(final.Step.After), addon.Step.ID()))
-			if addon.Change.Action == resource.Wait {
-				final.Change.Action = resource.Wait
-			}
-		}
+		awaitNodes(final, addon, nodes)
 	case runs && len(unready) > 0:
 		gate.Text = "pods start on the nodes that are Ready, reach each other and resolve names"
 		if final.Step.Resource = gate; len(unready) == len(nodes) {
@@ -104,6 +98,31 @@ func Check(v model.View, items []model.Item) []model.Problem {
 			Hint: "if an add-on installs it, set `addon` in the network block. Otherwise, install it there and run `kinstall status`"}}
 	}
 	return nil
+}
+
+// Require makes the final health check run after the network's add-on, for all nodes. It returns the
+// check's step.
+func Require(v model.View, items []model.Item) model.StepID {
+	var nodes []fact.Query
+	for _, h := range v.Plan.Inventory.Nodes() {
+		nodes = append(nodes, fact.Query{Kind: fact.KindNode, Name: h.Name})
+	}
+	final, addon := findSteps(v.Plan.Inventory, items)
+	awaitNodes(final, addon, nodes)
+	final.Change.Action = resource.Wait
+	return final.Step.ID()
+}
+
+// awaitNodes makes the final health check wait for the nodes, and for the add-on if it is not nil.
+func awaitNodes(final, addon *model.Item, nodes []fact.Query) {
+	gate := final.Step.Resource.(resource.Gate)
+	gate.Asks = slices.Concat(gate.Asks, nodes)
+	if final.Step.Resource = gate; addon != nil {
+		final.Step.After = model.SortedIDs(append(slices.Clone(final.Step.After), addon.Step.ID()))
+		if addon.Change.Action == resource.Wait {
+			final.Change.Action = resource.Wait
+		}
+	}
 }
 
 // findSteps returns the final health check, and the health check of the network's add-on. Both may be nil.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -48,6 +49,17 @@ func DrainRisks(p *model.Index, observed model.Observed) []model.Problem {
 				}
 				risks = append(risks, model.Problem{Code: "drain-budget", Host: node.Name, Summary: fmt.Sprintf("the disruption budget %s currently forbids evicting %s: a drain would time out after %s; %s", pod.Budget, pod, p.Inventory.Rollout.DrainTimeout, way)})
 			}
+		}
+	}
+	return risks
+}
+
+// BudgetRisks reports the pods whose disruption budget would stop a run at the drain of a node.
+func BudgetRisks(inv *inventory.Inventory, node string, pods []fact.NodePod) (risks []model.Problem) {
+	for _, pod := range pods {
+		if pod.Budget != "" {
+			risks = append(risks, model.Problem{Code: "drain-budget", Host: node, Summary: fmt.Sprintf("the disruption budget %s currently forbids evicting %s: the drain stops the run after %s", pod.Budget, pod, inv.Rollout.DrainTimeout),
+				Hint: "add a replica or relax the budget; see docs/guides/maintenance.md for storage systems"})
 		}
 	}
 	return risks

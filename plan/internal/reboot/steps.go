@@ -201,12 +201,7 @@ func (b *builder) heldPackages(host string) []string {
 func (b *builder) checkDrain(name string) {
 	node, _ := b.Observed.Cluster.Node(name)
 	b.Problems = append(b.Problems, preflight.BarePods(name, node.Pods)...)
-	for _, pod := range node.Pods {
-		if pod.Budget != "" {
-			b.Risks = append(b.Risks, model.Problem{Code: "drain-budget", Host: name, Summary: fmt.Sprintf("the disruption budget %s currently forbids evicting %s: the drain stops the rolling reboot after %s", pod.Budget, pod, b.Plan.Inventory.Rollout.DrainTimeout),
-				Hint: "add a replica or relax the budget; see docs/guides/maintenance.md for storage systems"})
-		}
-	}
+	b.Risks = append(b.Risks, preflight.BudgetRisks(b.Plan.Inventory, name, node.Pods)...)
 }
 
 func reason(h candidate, r resource.Reboot) string {

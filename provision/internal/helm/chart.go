@@ -173,6 +173,14 @@ func apiValues(chartName string, api inventory.Endpoint, own map[string]any) map
 	return nil
 }
 
+// With returns a copy of the chart, in which the given values override the add-on's.
+func (c *Chart) With(values map[string]any) (*Chart, error) {
+	merged, err := json.Marshal(loader.MergeMaps(c.newValues(), values))
+	other := *c
+	other.values, other.ValuesDigest = merged, digest(merged)
+	return &other, err
+}
+
 // newValues returns a new copy of the add-on's values. Each Helm call needs its own copy, because
 // Helm modifies the values.
 func (c *Chart) newValues() map[string]any {

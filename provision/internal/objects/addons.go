@@ -123,12 +123,11 @@ func (ap *Appliers) Timeout(addon string) time.Duration {
 // changeAddon runs the given function, which changes an add-on in the cluster. It first writes the
 // add-on state records to the hosts (see Claim). The function is canceled when the add-on's
 // timeout expires or the user presses Ctrl-C.
-func (ap *Appliers) changeAddon(ctx context.Context, t *step.Task, change func(context.Context) error) error {
+func (ap *Appliers) changeAddon(ctx context.Context, addon string, change func(context.Context) error) error {
 	if err := ap.writeClaims(ctx); err != nil {
 		return err
 	}
-	removed, _ := t.Step.Resource.(resource.Orphan)
-	limit := ap.Timeout(cmp.Or(removed.Record.Addon, plan.AddonOf(t.Step.Resource)))
+	limit := ap.Timeout(addon)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s (the add-on's timeout, cluster.timeout_factor)", limit))
 	defer cancel()
 	return step.Stale(ap.UntilStopped(ctx, change))

@@ -23,7 +23,7 @@ func (ap *Appliers) Object(ctx context.Context, t *step.Task, o resource.Object)
 		return fact.Record{}, err
 	}
 	if o.Addon {
-		return t.Change.Record, ap.changeAddon(ctx, t, func(ctx context.Context) error {
+		return t.Change.Record, ap.changeAddon(ctx, o.Owner, func(ctx context.Context) error {
 			if t.Change.Action == resource.Deferred && !o.IfMissing && (o.Kind == "StatefulSet" || o.Kind == "PersistentVolume") {
 				facts, err := client.Observe(ctx, o.Queries())
 				found, _ := facts.Object(o.ID().Name())
@@ -83,7 +83,7 @@ func (ap *Appliers) RemoveObject(ctx context.Context, t *step.Task, o resource.O
 		return step.Stale(client.DeleteUnwanted(ctx, o.Was, live.UID, ap.wantedObjects()))
 	}
 	if o.OfAddon() {
-		return ap.changeAddon(ctx, t, func(ctx context.Context) error {
+		return ap.changeAddon(ctx, o.Record.Addon, func(ctx context.Context) error {
 			if err := remove(ctx); err != nil {
 				return err
 			}

@@ -17,9 +17,21 @@ import (
 
 // Release installs or upgrades a Helm release.
 func (ap *Appliers) Release(ctx context.Context, t *step.Task, r resource.Release) (fact.Record, error) {
+	fingerprint, err := ap.release(ctx, t, r, nil)
+	return r.Remembered(fingerprint), err
+}
+
+// Interim installs or upgrades a Helm release with values that override the add-on's. The release's
+// own step must follow.
+func (ap *Appliers) Interim(ctx context.Context, t *step.Task, r resource.Release, values map[string]any) error {
+	_, err := ap.release(ctx, t, r, values)
+	return err
+}
+
+func (ap *Appliers) release(ctx context.Context, t *step.Task, r resource.Release, values map[string]any) (string, error) {
 	client, err := ap.Kubernetes(ctx)
 	if err != nil {
-		return fact.Record{}, err
+		return "", err
 	}
 	var crds []resource.ID
 	var shared []resource.Object // CRDs and namespaces from manifests; the chart may define them too
@@ -33,14 +45,14 @@ func (ap *Appliers) Release(ctx context.Context, t *step.Task, r resource.Releas
 		}
 	}
 	var fingerprint string
-	err = ap.changeAddon(ctx, t, func(ctx context.Context) error {
+	err = ap.changeAddon(ctx, r.Name, func(ctx context.Context) error {
 		versions, err := client.AwaitCRDs(ctx, crds)
 		if err != nil {
 			return err
 		}
 		release := fleet.ObservedRelease(ap.Delta.Observed, r.ID().Name())
-		if t.Change.Action == resource.Deferred {
-			if release, err = ap.observeRelease(ctx, client, r, versions); err != nil || r.LeftAlone(release.Release) {
+		if t.Change.Action == resource.Deferred || values != nil {
+			if release, err = ap.observeRelease(ctx, client, r, versions, values); err != nil || r.LeftAlone(release.Release) {
 				return err
 			}
 		}
@@ -49,14 +61,17 @@ func (ap *Appliers) Release(ctx context.Context, t *step.Task, r resource.Releas
 		}
 		return err
 	})
-	return r.Remembered(fingerprint), err
+	return fingerprint, err
 }
 
 // observeRelease renders a Helm chart and compares it with the installed release. This normally
 // happens at plan time; observeRelease is for releases that the plan had to defer until apply. Call
 // it after the release's dependencies have been applied.
-func (ap *Appliers) observeRelease(ctx context.Context, client *cluster.Client, r resource.Release, versions []string) (*cluster.Release, error) {
+func (ap *Appliers) observeRelease(ctx context.Context, client *cluster.Client, r resource.Release, versions []string, values map[string]any) (*cluster.Release, error) {
 	chart, err := ap.Fleet.Chart(ctx, r.ID().Name())
+	if err == nil && values != nil {
+		chart, err = chart.With(values)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +163,7 @@ func (ap *Appliers) RemoveRelease(ctx context.Context, t *step.Task, o resource.
 	}
 	release := fleet.ObservedRelease(ap.Delta.Observed, o.Was.Name())
 	runHooks := len(t.Change.Fields) > 0 // Change.Fields lists the Helm hooks that the plan showed to the user
-	return ap.changeAddon(ctx, t, func(ctx context.Context) error {
+	return ap.changeAddon(ctx, o.Record.Addon, func(ctx context.Context) error {
 		return client.UninstallRelease(ctx, release, runHooks, ap.mayDelete(o.Record.Addon), t.Report)
 	})
 }

@@ -1,0 +1,123 @@
+package plan
+
+import (
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+var toCilium = slices.Concat(namedNetwork, edits{"#top", "addon \"net\" {\nchart = \"/cilium.tgz\"\nnamespace = \"kube-system\"\n}\n#top"})
+
+// ciliumChart makes the add-on render Cilium's ConfigMap, with the chart's defaults, a free address
+// range, and the given changes.
+func ciliumChart(changes map[string]string) func(Observed) {
+	data := map[string]string{"ipam": "cluster-pool", "cluster-pool-ipv4-cidr": "10.245.0.0/16", "routing-mode": "tunnel", "tunnel-protocol": "vxlan", "enable-ipv4-masquerade": "true"}
+	maps.Copy(data, changes)
+	manifest, _ := json.Marshal(map[string]any{"data": data})
+	return func(o Observed) {
+		o.Cluster.Put(fact.Key{Kind: fact.KindRelease, Name: "kube-system/net"}, fact.Release{Chart: "cilium-1.20.5", ReleaseOperation: fact.ReleaseOperation{Action: fact.Install},
+			Objects: []fact.ReleaseObject{{APIVersion: "v1", Kind: "ConfigMap", Namespace: "kube-system", Name: "cilium-config", Manifest: manifest, Found: &fact.Object{}}}})
+	}
+}
+
+func migrated(hosts ...string) func(*world) {
+	return func(w *world) {
+		for _, host := range hosts {
+			delete(w.hosts[host].files, layout.CNIConfig)
+		}
+	}
+}
+
+func TestMigrationOrder(t *testing.T) {
+	move := func(host string) StepID { return NewStepID(host, resource.Migration{}.ID()) }
+	for name, c := range map[string]struct {
+		done  []string
+		steps []StepID
+	}{
+		"from the start":  {nil, []StepID{move(Cluster), move("node"), move("cp")}},
+		"after one node":  {[]string{"node"}, []StepID{move(Cluster), move("cp")}},
+		"after all nodes": {[]string{"node", "cp"}, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := settingCase{after: toCilium, hosts: migrated(c.done...), observe: ciliumChart(nil)}.delta(t)
+			if len(d.Problems)+len(d.Destructive()) > 0 || slices.ContainsFunc(d.Risks, func(r Problem) bool { return r.Code == CodeNetworkUnchecked }) {
+				t.Errorf("problems %q, destructive changes %q, risks %q", d.Problems, d.Destructive(), d.Risks)
+			}
+			keepsPhases(t, d, d.Graph())
+			before, final := dependenciesOf(t, d), NewStepID(Cluster, component.UsableGate)
+			order := append(c.steps, NewStepID(Cluster, resource.Release{Namespace: "kube-system", Name: "net"}.ID()), final)
+			for i, id := range order[1:] {
+				if !before[id][order[i]] || d.byStep()[id].Change.Action == resource.NoOp {
+					t.Errorf("%s does not run after %s", id, order[i])
+				}
+			}
+			moves := 0
+			for _, item := range d.Items {
+				if id := item.Step.ID(); id.Kind() == resource.KindMigration {
+					moves++
+				} else if item.Change.Action == resource.Delete && !before[id][final] {
+					t.Errorf("%s is deleted before the final check", id)
+				}
+			}
+			if moves != len(c.steps) {
+				t.Errorf("%d steps of the migration, want %d", moves, len(c.steps))
+			}
+		})
+	}
+}
+
+func TestMigrationOrOutage(t *testing.T) {
+	for want, c := range map[string]struct {
+		before, after edits
+		config        map[string]string
+	}{
+		"ipam.mode":                  {config: map[string]string{"ipam": "kubernetes"}},
+		"clusterPoolIPv4PodCIDRList": {config: map[string]string{"cluster-pool-ipv4-cidr": "10.0.0.0/8"}},
+		"routingMode":                {config: map[string]string{"routing-mode": "native"}},
+		"chainingMode":               {config: map[string]string{"cni-chaining-mode": "portmap"}},
+		"tunnelPort":                 {before: edits{`"routes"`, `"flannel"`}},
+		"`policies`":                 {before: edits{`"routes" {}`, `"routes" { policies = true }`}},
+		"kube-proxy":                 {after: edits{"#top", `kube_proxy { mode = "none" }`}},
+	} {
+		d := settingCase{before: c.before, after: slices.Concat(toCilium, c.after), observe: ciliumChart(c.config)}.delta(t)
+		announced := slices.ContainsFunc(d.Destructive(), func(c DestructiveChange) bool {
+			return strings.Contains(c.Summary, "all pods lose their network") && strings.Contains(c.Hint, want)
+		})
+		if !announced || d.byStep()[NewStepID(Cluster, resource.Migration{}.ID())] != nil {
+			t.Errorf("want an outage whose hint names %s, got %q", want, d.Destructive())
+		}
+	}
+}
+
+func TestMigrationRefusesOtherChanges(t *testing.T) {
+	for want, c := range map[string]settingCase{
+		"-limit":    {limit: []string{"node"}},
+		"new nodes": {after: edits{"#top", "host \"spare\" {\naddress = \"10.88.0.21\"\nroles = [\"worker\"]\n}"}},
+		"versions":  {after: edits{"1.36.3", "1.36.4"}},
+	} {
+		c.after, c.observe = slices.Concat(toCilium, c.after), ciliumChart(nil)
+		wantOneProblem(t, c.delta(t), want)
+	}
+}
+
+func TestMigrationAnnouncesItsOperator(t *testing.T) {
+	for replicas, want := range map[string]int{"1": 1, "2": 0} {
+		d := settingCase{after: toCilium, observe: func(o Observed) {
+			ciliumChart(nil)(o)
+			release, _ := o.Cluster.Release("kube-system/net")
+			release.Objects = append(release.Objects, fact.ReleaseObject{APIVersion: "apps/v1", Kind: "Deployment", Namespace: "kube-system", Name: "cilium-operator",
+				Manifest: []byte(`{"spec": {"replicas": ` + replicas + `}}`), Found: &fact.Object{}})
+			o.Cluster.Put(fact.Key{Kind: fact.KindRelease, Name: "kube-system/net"}, release)
+		}}.delta(t)
+		if len(d.Workloads) != want {
+			t.Errorf("with %s replicas: %v", replicas, d.Workloads)
+		}
+	}
+}
