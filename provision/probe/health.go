@@ -44,11 +44,24 @@ func (p *parser) units(set fact.Set, queries []fact.Query) {
 		var lines []string
 		if log := p.answers[logLabel(i)]; !log.failed {
 			lines = withoutSystemd(q.Name, string(log.text))
+			if strings.HasPrefix(unit.SubState, "start") && unit.NRestarts > 0 {
+				lines = untilLastComplaint(lines)
+			}
 			unit.Log = logTail(fact.CrashLast(lines))
 		}
 		unit.Denial = p.unitDenial(q.Name, unit, blocks[i], strings.Join(lines, "\n"), set.Host)
 		set.Put(q.Key(), unit)
 	}
+}
+
+// untilLastComplaint drops the lines that a restarted process has logged before it fails again, so
+// that the log ends with the previous failure.
+func untilLastComplaint(lines []string) []string {
+	complaints := fact.Complaints(slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return line == "" }))
+	for len(complaints) > 0 && lines[len(lines)-1] != complaints[len(complaints)-1] {
+		lines = lines[:len(lines)-1]
+	}
+	return lines
 }
 
 func logLabel(unit int) string { return "log." + strconv.Itoa(unit) }

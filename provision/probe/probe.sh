@@ -520,9 +520,9 @@ unit_logs() {
 			journal "$unit" 2000 "$crash_line" "$value" "$pid"
 			;;
 		# The unit has started again, so include the end of the previous invocation.
-		# systemd logs about five lines of its own for each restart.
+		# systemd logs about five lines of its own for each restart, and etcd twenty.
 		*)
-			journal "$unit" 20
+			journal "$unit" 60
 			log_end=$out
 			journal "$unit" 100 "$crash_line"
 			;;
