@@ -156,3 +156,13 @@ func TestResetNamesTheLeftoversOfANetwork(t *testing.T) {
 		t.Errorf("risks: %q", risks)
 	}
 }
+
+func TestHintNamesCiliumsOwnPort(t *testing.T) {
+	p := settingsPlan(t, slices.Concat(toCilium, edits{`namespace = "kube-system"`, "values = { tunnelPort = 8473 }"}))
+	o := seenCluster(p)
+	running("cilium")(o)
+	o.Hosts["cp"].Facts.Put(fact.Key{Kind: fact.KindPodView, Name: component.CheckPods}, fact.PodView{Peers: map[string]fact.Reply{"10.244.0.2": fact.Silent}})
+	if got := p.Unusable(o); len(got) != 1 || !strings.Contains(got[0].Hint, "UDP port 8473 (") {
+		t.Errorf("got %q", got)
+	}
+}

@@ -3,6 +3,7 @@
 package podnetwork
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/kinstall/kinstall/plan/fact"
@@ -18,7 +19,7 @@ var traffic = map[string]string{
 	"antrea-agent":    "UDP port 6081",
 	"calico-node":     "UDP port 4789 (VXLAN), or IP protocol 4 (IP-in-IP) and TCP port 179",
 	"canal":           "UDP port 8472",
-	"cilium":          "UDP port 8472 (VXLAN) or 6081 (Geneve)",
+	"cilium":          "UDP port 8472 (VXLAN) or 6081 (Geneve), unless a values file sets tunnelPort",
 	"kube-flannel-ds": "UDP port 8472",
 	"kube-ovn-cni":    "UDP port 6081",
 }
@@ -35,6 +36,11 @@ func Tunnel(inv *inventory.Inventory, cluster fact.Set) string {
 		return "UDP port 8472"
 	}
 	names, _ := cluster.DaemonSets() // queried only for an external network
+	for _, a := range inv.Addons {
+		if port, set := a.Values["tunnelPort"]; set && slices.Contains(names, "cilium") {
+			return fmt.Sprint("UDP port ", port)
+		}
+	}
 	for _, name := range names {
 		if traffic[name] != "" {
 			return traffic[name]
