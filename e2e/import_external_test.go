@@ -150,6 +150,9 @@ func TestImportExternalEtcd(t *testing.T) {
 			if diff := cmp.Diff(before, members(t)); diff != "" {
 				t.Errorf("etcd differs after the rollback:\n%s", diff)
 			}
+			if got := m.ssh(t, "shaolin", "cat /etc/kubernetes/manifests/kube-vip.yaml"); got+"\n" != kubeVIPStandIn {
+				t.Errorf("kube-vip's manifest after the rollback:\n%s", got)
+			}
 			m.intact(t)
 		}},
 		{"a second control-plane node", func(t *testing.T) {

@@ -115,6 +115,15 @@ func masked(network string) string {
 	return network
 }
 
+// controlPlaneEndpoint splits kubeadm's setting. The host is "" if it is not set.
+func (c *converter) controlPlaneEndpoint() (host, port string) {
+	host, port, err := net.SplitHostPort(c.kubeadm.ControlPlaneEndpoint)
+	if err != nil {
+		host, port = strings.Trim(c.kubeadm.ControlPlaneEndpoint, "[]"), strconv.Itoa(inventory.APIPort)
+	}
+	return strings.ToLower(host), port
+}
+
 func (c *converter) endpoint() {
 	if c.kubeadm.ControlPlaneEndpoint == "" {
 		if len(c.masters) == 2 { // larger clusters have it by default
@@ -122,11 +131,7 @@ func (c *converter) endpoint() {
 		}
 		return
 	}
-	host, port, err := net.SplitHostPort(c.kubeadm.ControlPlaneEndpoint)
-	if err != nil {
-		host, port = strings.Trim(c.kubeadm.ControlPlaneEndpoint, "[]"), strconv.Itoa(inventory.APIPort)
-	}
-	host = strings.ToLower(host)
+	host, port := c.controlPlaneEndpoint()
 	direct := port == strconv.Itoa(inventory.APIPort) && slices.ContainsFunc(c.masters, func(n *node) bool { return host == n.Name || host == n.address.String() })
 	if direct && len(c.masters) == 1 && host == c.masters[0].address.String() {
 		return // this is the default, and a load balancer that the user adds must replace it

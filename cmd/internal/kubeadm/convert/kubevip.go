@@ -3,16 +3,21 @@ package convert
 import (
 	"bytes"
 	_ "embed"
+	"path"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
 
 	"github.com/kinstall/kinstall/internal/redact"
+	"github.com/kinstall/kinstall/provision/shell"
 )
 
 //go:embed kube-vip-rbac.yaml
 var kubeVIPRules []byte
+
+//go:embed check-kube-vip.sh
+var kubeVIPCheck []byte
 
 // kubeVIP adds a step that copies kube-vip's static pod to all control-plane nodes, including later
 // ones. These have no admin.conf, and nothing renews that of kubeadm. The pod therefore gets the
@@ -43,8 +48,14 @@ func (c *converter) kubeVIP() {
 	if secret {
 		step.set("mode", "0600")
 	}
-	step.set("files", map[string]string{manifestDir + "/" + file: c.save(file, manifest, secret)})
-	c.note("The step \"kube-vip\" copies kube-vip to all control-plane nodes, with the controller manager's kubeconfig in place of admin.conf. kube-vip restarts at the end of the takeover, so its addresses are away for a few seconds.")
+	const script = "/etc/kubernetes/check-kube-vip.sh"
+	step.set("files", map[string]string{manifestDir + "/" + file: c.save(file, manifest, secret), script: c.save(path.Base(script), kubeVIPCheck, false)})
+	run := "sh " + script
+	if host, port := c.controlPlaneEndpoint(); host != "" {
+		run += " " + shell.Quote(host) + " " + shell.Quote(port)
+	}
+	step.set("run", run)
+	c.note("The step \"kube-vip\" copies kube-vip to all control-plane nodes, with the controller manager's kubeconfig in place of admin.conf. kube-vip restarts at the end of the takeover, so its addresses are unavailable for a few seconds. The step then checks that kube-vip runs.")
 }
 
 // portableKubeVIP returns a node's manifest of kube-vip with the controller manager's kubeconfig. It

@@ -72,7 +72,7 @@ func TestKubeVIP(t *testing.T) {
 	c := newCluster(t, "1.37", 2, podSubnet+"controlPlaneEndpoint: 10.0.0.40:6443\n", map[string]string{file: kubeVIP})
 	c.hosts["cp1"].replace(file, "{path: /etc/kubernetes/admin.conf", "{path: /etc/kubernetes/super-admin.conf") // as the first node needs it
 	r := must(c.read(""))
-	check(t, r, nil, `step "kube-vip" { roles = ["control-plane"] after = "addons" files = { "/`+file+`" = "files/kube-vip.yaml" } }`, `addon "kube-vip"`)
+	check(t, r, nil, `step "kube-vip" { roles = ["control-plane"] after = "addons"`, `"/`+file+`" = "files/kube-vip.yaml"`, `check-kube-vip.sh '10.0.0.40' '6443'"`, `addon "kube-vip"`)
 	if manifest := string(r.Files["files/kube-vip.yaml"].Content); !strings.Contains(manifest, "path: /etc/kubernetes/controller-manager.conf") || strings.Contains(string(r.Inventory), "load_balancer") {
 		t.Errorf("the manifest:\n%s", manifest)
 	}
