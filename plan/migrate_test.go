@@ -121,3 +121,34 @@ func TestMigrationAnnouncesItsOperator(t *testing.T) {
 		}
 	}
 }
+
+func TestMigrationAnnouncesLossesOfPods(t *testing.T) {
+	evicted := fact.NodePod{Namespace: "default", Name: "web", EmptyDir: true}
+	for name, c := range map[string]struct {
+		pod    fact.NodePod
+		config map[string]string
+		want   []string
+	}{
+		"an evicted pod":         {evicted, nil, nil},
+		"a DaemonSet's emptyDir": {fact.NodePod{Name: "agent", EmptyDir: true}, nil, []string{"emptydirs-deleted"}},
+		"a hostPort":             {fact.NodePod{Name: "agent", HostPort: true}, nil, []string{"host-ports-stop"}},
+		"a hostPort that stays":  {fact.NodePod{Name: "agent", HostPort: true}, map[string]string{"kube-proxy-replacement": "true"}, nil},
+	} {
+		d := settingCase{after: toCilium, observe: func(o Observed) {
+			ciliumChart(c.config)(o)
+			node, _ := o.Cluster.Node("node")
+			node.Pods, node.Networked = []fact.NodePod{evicted}, []fact.NodePod{c.pod}
+			o.Cluster.Put(fact.Key{Kind: fact.KindNode, Name: "node"}, node)
+		}}.delta(t)
+		var got []string
+		web := 0
+		for _, change := range d.Destructive() {
+			if web += strings.Count(change.Summary, "default/web"); strings.Contains(change.Summary, "/agent") {
+				got = append(got, change.Code)
+			}
+		}
+		if !slices.Equal(got, c.want) || web != 1 {
+			t.Errorf("%s: %q", name, d.Destructive())
+		}
+	}
+}

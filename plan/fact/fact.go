@@ -261,6 +261,8 @@ type Node struct {
 	Cordon        string
 	// Pods lists the pods that a drain would evict, sorted. It is set only if Query.Pods is true.
 	Pods []NodePod
+	// Networked lists all of the node's pods that use the pod network, under the same condition.
+	Networked []NodePod
 	// Ready is the status of the node's Ready condition. Reason and Message explain it.
 	Ready           bool
 	Reason, Message string
@@ -276,12 +278,14 @@ type Node struct {
 	MachineID string
 }
 
-// NodePod is a pod on a node that a drain would evict.
+// NodePod is a pod on a node.
 type NodePod struct {
 	Namespace, Name string
 	// Bare is true if no controller would recreate the pod. EmptyDir is true if the pod has an
 	// emptyDir volume, whose data an eviction deletes.
 	Bare, EmptyDir bool
+	// HostPort is true if a container has a hostPort.
+	HostPort bool
 	// Budget is the disruption budget that currently forbids evicting the pod, or "".
 	Budget string
 }

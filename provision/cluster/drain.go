@@ -82,9 +82,12 @@ func few(texts []string, separator string) string {
 //   - pods that have already terminated
 func evictable(pod *corev1.Pod) bool {
 	_, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]
-	ended := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
 	owner := metav1.GetControllerOf(pod)
-	return !mirror && !ended && (owner == nil || owner.Kind != "DaemonSet")
+	return !mirror && !terminated(pod) && (owner == nil || owner.Kind != "DaemonSet")
+}
+
+func terminated(pod *corev1.Pod) bool {
+	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
 }
 
 // toleratesCordon reports whether a pod can be scheduled on a cordoned node. If such a pod is
@@ -102,36 +105,44 @@ func podFact(pod *corev1.Pod) fact.NodePod {
 		Namespace: pod.Namespace, Name: pod.Name,
 		Bare:     metav1.GetControllerOf(pod) == nil,
 		EmptyDir: slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.EmptyDir != nil }),
+		HostPort: slices.ContainsFunc(slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers), func(c corev1.Container) bool {
+			return slices.ContainsFunc(c.Ports, func(p corev1.ContainerPort) bool { return p.HostPort != 0 })
+		}),
 	}
 }
 
-// podsOn lists the pods on a node that a drain evicts, sorted by name.
+// podsOn lists the pods on a node, sorted by name.
 func (c *Client) podsOn(ctx context.Context, node string) ([]corev1.Pod, error) {
 	list, err := c.pods.Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName", node).String()})
 	if err != nil {
 		return nil, fmt.Errorf("pods on node %s: %w", node, err)
 	}
-	pods := slices.DeleteFunc(list.Items, func(pod corev1.Pod) bool { return !evictable(&pod) })
-	slices.SortFunc(pods, func(a, b corev1.Pod) int {
+	slices.SortFunc(list.Items, func(a, b corev1.Pod) int {
 		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name))
 	})
-	return pods, nil
+	return list.Items, nil
 }
 
-// evictedPods returns the pods that a drain would evict, except those already terminating. On a
-// cordoned node, it also omits pods that tolerate the cordon.
-func (c *Client) evictedPods(ctx context.Context, node string, cordoned bool) ([]fact.NodePod, error) {
-	pods, err := c.podsOn(ctx, node)
-	var found []fact.NodePod
+// observePods sets a node's Pods and Networked. Both omit the pods that are already terminating. On a
+// cordoned node, Pods also omits those that tolerate the cordon.
+func (c *Client) observePods(ctx context.Context, name string, node *fact.Node) error {
+	pods, err := c.podsOn(ctx, name)
 	for i := range pods {
-		if pods[i].DeletionTimestamp == nil && (!cordoned || !toleratesCordon(&pods[i])) {
-			found = append(found, podFact(&pods[i]))
+		pod := &pods[i]
+		if pod.DeletionTimestamp != nil || terminated(pod) {
+			continue
+		}
+		if evictable(pod) && (!node.Unschedulable || !toleratesCordon(pod)) {
+			node.Pods = append(node.Pods, podFact(pod))
+		}
+		if !pod.Spec.HostNetwork {
+			node.Networked = append(node.Networked, podFact(pod))
 		}
 	}
-	if err != nil || len(found) == 0 {
-		return found, err
+	if err != nil || len(node.Pods) == 0 {
+		return err
 	}
-	return found, c.findBudgets(ctx, pods, found)
+	return c.findBudgets(ctx, pods, node.Pods)
 }
 
 // findBudgets finds the pods that a PodDisruptionBudget currently protects from eviction. It stores
@@ -232,6 +243,7 @@ func (d *drain) failed(err error) error {
 // evictPods evicts the node's pods and reports whether none is left.
 func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 	pods, err := d.client.podsOn(ctx, d.node)
+	pods = slices.DeleteFunc(pods, func(pod corev1.Pod) bool { return !evictable(&pod) })
 	if err != nil {
 		return false, err
 	}

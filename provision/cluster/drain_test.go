@@ -320,11 +320,14 @@ func TestObserveEvictedPods(t *testing.T) {
 			p.Labels = map[string]string{"app": "web"}
 			p.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}}
 		}),
-		pod("by-hand", ""), pod("flannel", "DaemonSet"), pod("agent", "ReplicaSet", tolerant),
+		pod("by-hand", ""), pod("flannel", "DaemonSet", func(p *corev1.Pod) { p.Spec.HostNetwork = true }), pod("agent", "ReplicaSet", tolerant),
+		pod("ingress", "DaemonSet", func(p *corev1.Pod) {
+			p.Spec.Containers = []corev1.Container{{Ports: []corev1.ContainerPort{{HostPort: 80}}}}
+		}),
 		pod("ending", "ReplicaSet", func(p *corev1.Pod) { p.DeletionTimestamp = &metav1.Time{Time: time.Now()} }),
 	}}
 	client := newClient(t, ca, serve(t, ca, api, "kubernetes.default.svc"))
-	look := func(pods bool) []fact.NodePod {
+	look := func(pods bool) fact.Node {
 		t.Helper()
 		set, err := client.Observe(testContext(t), []fact.Query{{Kind: fact.KindNode, Name: "emei", Pods: pods}})
 		if err != nil {
@@ -334,18 +337,21 @@ func TestObserveEvictedPods(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return node.Pods
+		return node
 	}
 	agent, byHand, web := fact.NodePod{Namespace: "default", Name: "agent"}, fact.NodePod{Namespace: "default", Name: "by-hand", Bare: true}, fact.NodePod{Namespace: "default", Name: "web", EmptyDir: true, Budget: "keep"}
-	if diff := cmp.Diff([]fact.NodePod{agent, byHand, web}, look(true)); diff != "" {
+	if diff := cmp.Diff([]fact.NodePod{agent, byHand, web}, look(true).Pods); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
-	if got := look(false); got != nil {
+	if got := look(false).Pods; got != nil {
 		t.Errorf("without being asked: %v", got)
+	}
+	if got := look(true).Networked; len(got) != 4 || got[2] != (fact.NodePod{Namespace: "default", Name: "ingress", HostPort: true}) {
+		t.Errorf("on the pod network: %+v", got)
 	}
 	// On a cordoned node, the pod "agent" is omitted because it tolerates the cordon.
 	api.node.Spec.Unschedulable = true
-	if diff := cmp.Diff([]fact.NodePod{byHand, web}, look(true)); diff != "" {
+	if diff := cmp.Diff([]fact.NodePod{byHand, web}, look(true).Pods); diff != "" {
 		t.Errorf("cordoned (-want +got):\n%s", diff)
 	}
 }

@@ -107,7 +107,7 @@ func (c *Client) Observe(ctx context.Context, queries []fact.Query) (fact.Set, e
 		for _, q := range nodes {
 			node := found[q.Name]
 			if q.Pods && node.Exists {
-				if node.Pods, err = c.evictedPods(ctx, q.Name, node.Unschedulable); err != nil {
+				if err := c.observePods(ctx, q.Name, &node); err != nil {
 					return fact.Set{}, fmt.Errorf("observe nodes: %w", err)
 				}
 			}

@@ -16,18 +16,23 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// obstacles returns the changes to the inventory that a migration needs, each as an instruction.
-func (m *migration) obstacles() []string {
+// config returns the agent's settings, as the inventory's values render them.
+func (m *migration) config() map[string]string {
 	var config struct{ Data map[string]string }
 	for _, o := range m.found.Objects {
 		if o.Kind == "ConfigMap" && o.Name == "cilium-config" {
 			_ = json.Unmarshal(o.Manifest, &config) // empty if Cilium already runs with the inventory's values
 		}
 	}
-	if config.Data == nil {
+	return config.Data
+}
+
+// obstacles returns the changes to the inventory that a migration needs, each as an instruction.
+func (m *migration) obstacles() []string {
+	inv, value := m.Plan.Inventory, m.config()
+	if value == nil {
 		return []string{"start from a cluster without Cilium"}
 	}
-	inv, value := m.Plan.Inventory, config.Data
 	var all []string
 	add := func(needed bool, instruction string) {
 		if needed {

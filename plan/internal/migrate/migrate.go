@@ -113,6 +113,7 @@ func (p Planner) Diff(v model.View) *apply.Delta {
 	}
 	if len(m.pending) > 0 {
 		m.addSteps(d)
+		d.Disruptions = append(d.Disruptions, m.losses()...)
 	}
 	return d
 }
@@ -147,6 +148,32 @@ func (m *migration) addSteps(d *apply.Delta) {
 	others := d.Workloads
 	d.Forecast(drains)
 	d.Workloads = slices.Concat(d.Workloads, others, m.ownOutages())
+}
+
+// losses returns the effects on pods that the drains don't announce.
+func (m *migration) losses() (all []model.Disruption) {
+	var emptyDirs, hostPorts []string
+	for _, name := range m.pending {
+		node, _ := m.Observed.Cluster.Node(name)
+		for _, pod := range node.Networked {
+			if pod.EmptyDir && !slices.ContainsFunc(node.Pods, func(evicted fact.NodePod) bool { return evicted.String() == pod.String() }) {
+				emptyDirs = append(emptyDirs, pod.String())
+			}
+			if pod.HostPort {
+				hostPorts = append(hostPorts, pod.String())
+			}
+		}
+	}
+	if len(emptyDirs) > 0 {
+		all = append(all, model.Disruption{Impact: inventory.ImpactDataLoss, Problem: model.Problem{Code: "emptydirs-deleted", Host: model.Cluster,
+			Summary: "the migration to Cilium deletes the emptyDir volumes of " + strings.Join(emptyDirs, ", "), Hint: "copy the data that you need first, with `kubectl cp`"}})
+	}
+	if len(hostPorts) > 0 && m.config()["kube-proxy-replacement"] != "true" {
+		all = append(all, model.Disruption{Impact: inventory.ImpactDisruption, Problem: model.Problem{Code: "host-ports-stop", Host: model.Cluster,
+			Summary: "on Cilium, hostPort stops working for " + strings.Join(hostPorts, ", "),
+			Hint:    `set the chart's kubeProxyReplacement to true. Or set cni.chainingMode to "portmap" in a later apply, and then restart these pods`}})
+	}
+	return all
 }
 
 // ownOutages announces the chart's new Deployments with one replica, which the forecast can't see yet.
