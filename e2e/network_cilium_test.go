@@ -133,7 +133,7 @@ func TestNetworkCilium(t *testing.T) {
 			w.settles(t, time.Minute, "after the upgrade")
 		}},
 		{"reset", func(t *testing.T) {
-			if r := w.mustRun(t, "reset", "-yes", w.inventory); !strings.Contains(r.stdout, "cilium-leftovers") {
+			if r := w.mustRun(t, "reset", "-confirm", "nets", w.inventory); !strings.Contains(r.stdout, "cilium-leftovers") {
 				t.Errorf("the reset does not name Cilium's leftovers: %s", r)
 			}
 			w.kubeconfig = ""
@@ -148,7 +148,7 @@ func TestNetworkCilium(t *testing.T) {
 				if err := w.lab.Reboot(t.Context(), host); err != nil {
 					t.Fatal(err)
 				}
-				if left := w.ssh(t, host, "{ ls /sys/class/net /etc/cni/net.d /opt/cni/bin /etc/sysctl.d; iptables-save; mount; } 2>/dev/null | grep -i -e cilium -e lxc || true"); left != "" {
+				if left := w.ssh(t, host, "{ ls /sys/class/net /etc/cni/net.d /opt/cni/bin /etc/sysctl.d; iptables-save; findmnt -o TARGET; } 2>/dev/null | grep -i -e cilium -e lxc || true"); left != "" {
 					t.Errorf("%s still has %s", host, left)
 				}
 			}
