@@ -122,7 +122,7 @@ func TestFailuresOfAKnownNetwork(t *testing.T) {
 		"UDP port 8472": func(o Observed) {
 			o.Hosts["cp"].Facts.Put(fact.Key{Kind: fact.KindPodView, Name: component.CheckPods}, fact.PodView{Peers: map[string]fact.Reply{"10.244.0.2": fact.Silent}})
 		},
-		"can't reach the API": func(o Observed) {
+		"can't reach the API at its service address; without kube-proxy": func(o Observed) {
 			for _, h := range p.Inventory.With(inventory.RoleMaster) {
 				o.Hosts[h.Name].Facts.Put(fact.Key{Kind: fact.KindPodView, Name: component.CheckPods}, fact.PodView{API: fact.Silent})
 			}
@@ -132,7 +132,7 @@ func TestFailuresOfAKnownNetwork(t *testing.T) {
 		o := seenCluster(p)
 		running("cilium")(o)
 		breaks(o)
-		if got := p.Unusable(o); len(got) != 1 || !strings.Contains(got[0].String()+got[0].Hint, want) {
+		if got := p.Unusable(o); len(got) != 1 || !strings.Contains(got[0].String()+"; "+got[0].Hint, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

@@ -139,6 +139,9 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 			say("pods-dont-start", fact.Hint(pod.Trouble), "pods don't start there: %s", pod.Trouble)
 		case len(unreached) > 0:
 			say("pods-cant-reach-pods", droppedHint(inv, o.Cluster), "pods there can't reach pods on %s", strings.Join(unreached, ", "))
+		case served && view.API == fact.Silent && inv.KubeProxy.Mode == component.ProxyNone:
+			say("pods-cant-reach-api", "without kube-proxy, the pod network must implement Services: turn on its kube-proxy replacement, or remove `mode = \"none\"` from the kube_proxy block",
+				"pods there can't reach the API at its service address")
 		case served && view.API == fact.Silent:
 			say("pods-cant-reach-api", droppedHint(inv, o.Cluster), "pods there can't reach the API at its service address")
 		case served && available && !service.Wrong && view.DNS == fact.Silent:

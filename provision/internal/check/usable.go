@@ -97,9 +97,10 @@ func (e Cluster) waitUsable(ctx context.Context, g resource.Gate, report func(st
 	// that these hosts are not probed again.
 	views := map[string]plan.Observation{}
 	var last error
-	hint, since := "", time.Now()
+	began := time.Now()
+	hint, since := "", began
 	for {
-		err := e.tryUsable(ctx, g, views)
+		err := e.tryUsable(ctx, g, views, time.Since(began) >= e.Fleet.Scaled(unusableTimeout))
 		if err == nil {
 			return nil
 		}
@@ -136,8 +137,9 @@ func (e Cluster) tryNewDNSPods(ctx context.Context, client *cluster.Client) erro
 
 // tryUsable makes one attempt of the check that waitUsable repeats. It first queries the Kubernetes
 // API for the status of the nodes and system pods. If the API shows no problem, it then probes the
-// pod network from the hosts.
-func (e Cluster) tryUsable(ctx context.Context, g resource.Gate, views map[string]plan.Observation) error {
+// pod network from the hosts. If the check is overdue, it also probes while only cluster DNS is down,
+// because DNS pods that can't reach the API never become ready.
+func (e Cluster) tryUsable(ctx context.Context, g resource.Gate, views map[string]plan.Observation, overdue bool) error {
 	p := e.Delta.Plan
 	client, err := e.Kubernetes(ctx)
 	if err != nil {
@@ -169,7 +171,9 @@ func (e Cluster) tryUsable(ctx context.Context, g resource.Gate, views map[strin
 	if observed.Cluster, err = client.Observe(ctx, queries); err != nil {
 		return err
 	}
-	if all := unusable(observed); len(all) > 0 {
+	if all := unusable(observed); overdue && len(all) == 1 && all[0].Code == "dns-not-ready" && all[0].Hint == "" {
+		views = map[string]plan.Observation{} // these probes don't show whether DNS answers, so they are not kept
+	} else if len(all) > 0 {
 		return &UnusableError{all}
 	}
 	var mu sync.Mutex
