@@ -103,7 +103,7 @@ E2E := $(GO) test -timeout 180m -count 1 -v
 
 .PHONY: test-networks
 test-networks: export KINSTALL_TESTS = networks
-test-networks: build ## test each pod network, network policies, and Docker without Kubernetes (70 minutes)
+test-networks: build ## test each pod network, network policies, and Docker without Kubernetes (80 minutes)
 	$(E2E) -run '^(TestNetwork|TestDocker)' ./e2e
 
 .PHONY: test-changes
@@ -163,7 +163,7 @@ test-availability: build ## test load balancer changes, power failures and rolli
 
 .PHONY: test-examples
 test-examples: export KINSTALL_TESTS = examples
-test-examples: build ## apply each example inventory twice, on fresh machines (20 minutes)
+test-examples: build ## apply each example inventory and the proposals of init, on fresh machines (30 minutes)
 	$(E2E) -run '^TestExamples' ./e2e
 
 .PHONY: test-vm
@@ -173,7 +173,7 @@ test-vm: build ## test on virtual machines: cgroup v2, AppArmor, SELinux, kernel
 
 .PHONY: test-import
 test-import: export KINSTALL_TESTS = import
-test-import: build ## import clusters that kubeadm installed, then take over, grow, upgrade and roll them back (30 minutes)
+test-import: build ## import clusters that kubeadm installed, then take over, grow, upgrade and roll them back (40 minutes)
 	$(E2E) -run '^TestImport' ./e2e
 	@# These tests need the kubeadm binaries that the tests above have built.
 	$(E2E) ./cmd/internal/kubeadm/...
