@@ -89,6 +89,17 @@ func initFits(t *testing.T, w *world) {
 	}
 }
 
+// installProposal runs init and apply. The proposal must have the given network.
+func (w *world) installProposal(t *testing.T, network string, logins []string) {
+	t.Helper()
+	w.inventory = filepath.Join(w.dir, "proposed.hcl")
+	t.Log(w.init(t, w.inventory, logins...))
+	version := fmt.Sprintf("network %q {\n  policies_version = %q\n}\n", network, components.Default().KubeRouter)
+	w.put(t, "proposed.d/network.hcl", []byte(version), 0o600)
+	w.apply(t)
+	w.unchanged(t)
+}
+
 // TestExamplesInit runs the README's two commands on machines that resemble a cloud's: they share a
 // hostname, have a user with sudo, and are behind a bridge that drops pod addresses.
 func TestExamplesInit(t *testing.T) {
@@ -101,12 +112,8 @@ func TestExamplesInit(t *testing.T) {
 		w.ssh(t, host, "echo debian >/etc/hostname; hostname debian")
 		logins = append(logins, "operator@"+addresses[host])
 	}
-	w.inventory = filepath.Join(w.dir, "proposed.hcl")
-	t.Log(w.init(t, w.inventory, logins...))
-	version := fmt.Sprintf("network \"flannel\" {\n  policies_version = %q\n}\n", components.Default().KubeRouter)
-	w.put(t, "proposed.d/network.hcl", []byte(version), 0o600)
-	w.apply(t)
-	w.unchanged(t)
+	withFlannel(t)
+	w.installProposal(t, "flannel", logins)
 	if nodes := w.mustKubectl(t, "get", "nodes", "-o", "jsonpath={.items[*].metadata.name}{.items[*].spec.taints}"); nodes != "debian-1 debian-2 debian-3" {
 		t.Errorf("nodes and taints: %s", nodes)
 	}

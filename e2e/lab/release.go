@@ -38,7 +38,7 @@ type release struct {
 // The releases map is keyed by the names that users pass to `lab up -release`.
 var releases = map[string]release{
 	"bookworm": {suite: "bookworm", offline: debianOffline},
-	"trixie":   {suite: "trixie", offline: trixieOffline},
+	"trixie":   {suite: "trixie", offline: slices.Concat(trixieOffline, []string{"cloud-init"})},
 	// Debian that identifies as Rocky Linux 9, with dnf, rpm and firewalld instead of apt and dpkg.
 	// It initially lacks the same packages as a minimal RHEL installation.
 	"rhel9-like": {
