@@ -158,11 +158,13 @@ func TestResetNamesTheLeftoversOfANetwork(t *testing.T) {
 }
 
 func TestHintNamesCiliumsOwnPort(t *testing.T) {
-	p := settingsPlan(t, slices.Concat(toCilium, edits{`namespace = "kube-system"`, "values = { tunnelPort = 8473 }"}))
-	o := seenCluster(p)
-	running("cilium")(o)
-	o.Hosts["cp"].Facts.Put(fact.Key{Kind: fact.KindPodView, Name: component.CheckPods}, fact.PodView{Peers: map[string]fact.Reply{"10.244.0.2": fact.Silent}})
-	if got := p.Unusable(o); len(got) != 1 || !strings.Contains(got[0].Hint, "UDP port 8473 (") {
-		t.Errorf("got %q", got)
+	for port, want := range map[string]string{"8473": "UDP port 8473 (", "0": "UDP port 8472 (", "null": "UDP port 8472 ("} {
+		p := settingsPlan(t, slices.Concat(toCilium, edits{`namespace = "kube-system"`, "values = { tunnelPort = " + port + " }"}))
+		o := seenCluster(p)
+		running("cilium")(o)
+		o.Hosts["cp"].Facts.Put(fact.Key{Kind: fact.KindPodView, Name: component.CheckPods}, fact.PodView{Peers: map[string]fact.Reply{"10.244.0.2": fact.Silent}})
+		if got := p.Unusable(o); len(got) != 1 || !strings.Contains(got[0].Hint, want) {
+			t.Errorf("tunnelPort = %s: got %+v, want the hint %q", port, got, want)
+		}
 	}
 }

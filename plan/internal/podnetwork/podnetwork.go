@@ -5,6 +5,7 @@ package podnetwork
 import (
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/component"
@@ -37,7 +38,7 @@ func Tunnel(inv *inventory.Inventory, cluster fact.Set) string {
 	}
 	names, _ := cluster.DaemonSets() // queried only for an external network
 	for _, a := range inv.Addons {
-		if port, set := a.Values["tunnelPort"]; set && slices.Contains(names, "cilium") {
+		if port, _ := strconv.Atoi(fmt.Sprint(a.Values["tunnelPort"])); port > 0 && slices.Contains(names, "cilium") { // 0 selects the default
 			return fmt.Sprint("UDP port ", port)
 		}
 	}
