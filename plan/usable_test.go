@@ -92,6 +92,7 @@ func TestFailuresThatBreakPods(t *testing.T) {
 		}},
 		{name: "who refuses is reached", found: view(fact.PodView{API: fact.Answers, DNS: fact.Answers, Peers: map[string]fact.Reply{"10.244.0.2": fact.Refuses}})},
 		{name: "the API", found: view(fact.PodView{API: fact.Silent, DNS: fact.Silent}), want: "node " + first + ": pods there can't reach the API at its service address", hint: "the pods' packets are dropped"},
+		{name: "no Service rules", found: view(fact.PodView{API: fact.Silent, Host: fact.Silent, DNS: fact.Silent}), want: "node " + first + ": pods there can't reach the API at its service address", hint: "`systemctl restart kube-proxy`"},
 		{name: "no service addresses yet", inventory: own, found: func(o Observed) {
 			for _, h := range nodes {
 				o.Hosts[h.Name].Facts.Put(fact.Key{Kind: fact.KindPodView, Name: component.CheckPods}, fact.PodView{API: fact.Silent, DNS: fact.Silent})

@@ -142,6 +142,9 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 		case served && view.API == fact.Silent && inv.KubeProxy.Mode == component.ProxyNone:
 			say("pods-cant-reach-api", "without kube-proxy, the pod network must implement Services: turn on its kube-proxy replacement, or remove `mode = \"none\"` from the kube_proxy block",
 				"pods there can't reach the API at its service address")
+		case served && view.API == fact.Silent && view.Host == fact.Silent:
+			say("pods-cant-reach-api", "the host can't reach that address either, so kube-proxy may have failed to write its rules: read `journalctl -u kube-proxy` on the node, and run `systemctl restart kube-proxy`",
+				"pods there can't reach the API at its service address")
 		case served && view.API == fact.Silent:
 			say("pods-cant-reach-api", droppedHint(inv, o.Cluster), "pods there can't reach the API at its service address")
 		case served && available && !service.Wrong && view.DNS == fact.Silent:
