@@ -65,6 +65,10 @@ func TestNetworkPolicies(t *testing.T) {
 			w.mustKubectl(t, "delete", "networkpolicy", "--all")
 			seen(t, true, "hengshan", "huashan")
 		}},
+		{"kube-proxy starts while kube-router replaces the filter table", func(t *testing.T) {
+			w.ssh(t, "huashan", startProxyDuringSync)
+			seen(t, true, "hengshan", "huashan")
+		}},
 		{"other networks carry no more than they let through", func(t *testing.T) {
 			for _, next := range []string{`network "flannel"` + enforced, `network "bird"` + enforced, `network "openvswitch"` + strings.Replace(enforced, "{", "{\ndatapath = \"userspace\"", 1)} {
 				t.Log(next)
@@ -114,4 +118,21 @@ spec:
   ingress:
   - from: [{podSelector: {matchLabels: {role: friend}}}]
     ports: [{port: 8080}]
+`
+
+// startProxyDuringSync repeats the order of a boot on a host without rules. While kube-proxy starts,
+// it keeps writing back an earlier copy of the filter table, as a sync of kube-router does once. It
+// fails unless the Service rules appear.
+const startProxyDuringSync = `set -e
+systemctl stop kinstall-repair.timer kinstall-repair.service kube-proxy
+for table in filter nat; do iptables -w -t $table -F; iptables -w -t $table -X; done
+/usr/local/lib/kinstall/network.sh
+filter=$(iptables-save -t filter)
+touch /run/syncing
+while [ -e /run/syncing ]; do echo "$filter" | iptables-restore; done &
+systemctl start kube-proxy
+timeout 20 sh -c 'until iptables-save -t nat | grep -q default/kubernetes:https; do sleep 0.2; done' || failed=yes
+rm /run/syncing; wait $!
+systemctl start kinstall-repair.timer
+if [ -n "$failed" ]; then journalctl -u kube-proxy -n 20; exit 1; fi
 `

@@ -14,6 +14,7 @@ import (
 // The kube-proxy modes that need special handling.
 const (
 	ProxyNone     = "none"
+	proxyIPTables = "iptables"
 	ProxyNFTables = "nftables"
 	ProxyIPVS     = "ipvs"
 )
@@ -59,6 +60,9 @@ func (c *Compiler) kubeProxy(h inventory.Host) {
 		c.unitFile(h.Name, layout.KubeProxyUnit, nil),
 	}, c.credentials(h, layout.CAFile, layout.KubeProxyCert)...)
 	after := [][]model.StepID{model.InputSteps(h.Name, inputs), model.IDOf(h.Name, c.names), model.IDOf(model.Cluster, resource.Node{Name: h.Name})}
+	if proxyChains(inv, h) != nil {
+		after = append(after, model.IDOf(h.Name, resource.Unit{Name: layout.NetworkUnit}))
+	}
 	for _, name := range c.nodePackages() {
 		after = append(after, model.IDOf(h.Name, resource.Package{Name: name}))
 	}

@@ -58,7 +58,7 @@ func (c *Compiler) network(h inventory.Host) {
 	// reachable.
 	script := c.script(h.Name, layout.NetworkScript, map[string]any{
 		"AddressV6": addressV6, "Metric": resource.RouteMetric, "Rules": rules, "Routes": layout.RoutesFile, "Own": own, "PortMappings": OnCNI(c.Inventory, h), "Proxied": OnProxied(c.Inventory, h),
-		"Docker": OnDocker(c.Inventory, h), "Bridge": bridge, "Network": c.Inventory.Cluster.PodCIDR.String(), "Tunnels": flannelTunnels(c.Inventory),
+		"Docker": OnDocker(c.Inventory, h), "Bridge": bridge, "Network": c.Inventory.Cluster.PodCIDR.String(), "Tunnels": flannelTunnels(c.Inventory), "ProxyChains": proxyChains(c.Inventory, h),
 	}, live)
 	inputs := []resource.Input{script, c.unitFile(h.Name, layout.NetworkUnit, nil)}
 	needs := live

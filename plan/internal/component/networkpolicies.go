@@ -3,6 +3,7 @@ package component
 import (
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -33,4 +34,17 @@ func (c *Compiler) policyObjects() {
 		objects = append(objects, r)
 	}
 	c.addon(PolicyAddon, objects, append(images, c.served()...))
+}
+
+// proxyChains returns the chains of the filter table that must exist before kube-router starts.
+//
+// At each sync, kube-router reads the filter table and then replaces it, which deletes the chains
+// that were created in between. If that happens to a chain of kube-proxy's first sync, the sync
+// fails. kube-proxy does not retry it, so the node has no Service rules until a Service changes
+// or an hour has passed.
+func proxyChains(inv *inventory.Inventory, h inventory.Host) []string {
+	if !inv.Network.Policies || !OnProxied(inv, h) || inv.KubeProxy.Mode != proxyIPTables {
+		return nil
+	}
+	return []string{"KUBE-EXTERNAL-SERVICES", "KUBE-FIREWALL", "KUBE-FORWARD", "KUBE-NODEPORTS", "KUBE-PROXY-FIREWALL", "KUBE-SERVICES"}
 }

@@ -35,7 +35,7 @@ ip neighbour add 10.244.3.0 lladdr 0a:58:0a:f4:03:00 dev flannel.1 nud permanent
 	network := set.Render("usr/local/lib/kinstall/network.sh", map[string]any{
 		"AddressV6": "", "Metric": resource.RouteMetric, "Routes": "/etc/kinstall/routes", "Own": []string{"10.88.0.11"},
 		"Rules":        []resource.FirewallRule{{Table: "filter", Chain: "FORWARD", Rule: []string{"-s", "10.244.0.0/16", "-j", "ACCEPT"}}, {Table: "nat", Chain: "POSTROUTING", Rule: []string{"-j", "MASQUERADE"}}},
-		"PortMappings": true, "Docker": false, "Proxied": false, "Bridge": "kin9", "Network": "10.244.0.0/16",
+		"PortMappings": true, "Docker": false, "Proxied": false, "ProxyChains": nil, "Bridge": "kin9", "Network": "10.244.0.0/16",
 		"Tunnels": []map[string]any{{"Family": "-4", "Device": "flannel.1", "Size": 24}},
 	})
 	for path, content := range map[string]string{

@@ -68,6 +68,12 @@ host_ports() {
 {{if .AddressV6 -}}
 forward6 {{sh .AddressV6}}
 {{end -}}
+{{with .ProxyChains -}}
+# Create kube-proxy's chains before kube-router can read the filter table without them.
+for chain in{{range .}} {{sh .}}{{end}}; do
+	iptables -w -N "$chain" 2>/dev/null
+done
+{{end -}}
 {{range .Rules -}}
 rule {{.Program}} {{.Table}} {{.Chain}}{{range .Rule}} {{sh .}}{{end}}
 {{end}}
