@@ -102,6 +102,7 @@ func (a *app) propose(c *cli.Context, path string, hosts []string) ([]byte, erro
 	}
 	logins := &inventory.Inventory{}
 	var machines []starter.Machine
+	config := pipeline.SSHConfig(func(string) {}) // the connections report its errors
 	for i, argument := range hosts {
 		if slices.Contains(hosts[:i], argument) {
 			return nil, exit.Usage("", "kinstall init: %s is listed twice", argument)
@@ -110,6 +111,8 @@ func (a *app) propose(c *cli.Context, path string, hosts []string) ([]byte, erro
 		if err != nil {
 			return nil, err
 		}
+		user, port := config.GeneralLogin(login.Address) // other commands ignore these, so they go into the inventory
+		login.User, login.Port = cmp.Or(login.User, user), cmp.Or(login.Port, port)
 		settings, _ := convert.ParseSettings("", nil, login) // an empty file has no errors
 		host, err := a.loginHost(path, settings.Connection(""))
 		if err != nil {

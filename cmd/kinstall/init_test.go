@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -43,5 +44,24 @@ func TestInitAsksForUnknownHostKeys(t *testing.T) {
 		if !strings.Contains(said, "SHA256:") || (err == nil) != trusted || (server.Counts().Execs > 0) != trusted {
 			t.Errorf("answer %q: known_hosts: %v; %d commands\n%s", answer, err, server.Counts().Execs, said)
 		}
+	}
+}
+
+func TestInitUsesTheLoginForAllHosts(t *testing.T) {
+	th := newTestHarness(t)
+	home := t.TempDir()
+	t.Setenv("HOME", home)
+	server := sshtest.New(t, sshtest.Options{Handler: func(string, io.Reader, io.Writer, io.Writer) int { return 1 }})
+	target := server.Target("cp1")
+	if err := os.Mkdir(filepath.Join(home, ".ssh"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	config := fmt.Sprintf("Host *\n User %s\n Port %d\n IdentityFile %s\n", target.User, target.Port, target.KeyFiles[0])
+	if err := os.WriteFile(filepath.Join(home, ".ssh", "config"), []byte(config), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	run(th.console, backend{Backend: pipeline.Real()}, th.signals, []string{"init", "-trust-on-first-use", target.Address})
+	if server.Counts().Execs == 0 {
+		t.Errorf("init did not log in:\n%s", th.err.String())
 	}
 }

@@ -235,7 +235,7 @@ func (c *Config) Lookup(aliases ...string) Settings {
 		return general
 	}
 	for _, alias := range aliases {
-		settings, named := c.settings(alias)
+		settings, named := c.settings(alias, false)
 		if named {
 			return settings
 		}
@@ -247,7 +247,20 @@ func (c *Config) Lookup(aliases ...string) Settings {
 	return general
 }
 
-func (c *Config) settings(alias string) (Settings, bool) {
+// GeneralLogin returns the user and the port of "Host *", if Lookup leaves them out for this alias.
+func (c *Config) GeneralLogin(alias string) (user string, port int) {
+	if c == nil || c.root == nil {
+		return "", 0
+	}
+	if s, named := c.settings(alias, true); !named {
+		return s.User, s.Port
+	}
+	return "", 0
+}
+
+// settings returns the settings of an alias, and whether a pattern other than "*" matches it. If
+// none does, it returns only the keys, unless all is true.
+func (c *Config) settings(alias string, all bool) (Settings, bool) {
 	var s Settings
 	var identities, certificates, general []string
 	first := map[string]string{}
@@ -274,7 +287,7 @@ func (c *Config) settings(alias string) (Settings, bool) {
 			general = append(general, strings.TrimSuffix(place, ")")+" for all machines)")
 		}
 	})
-	if !named { // only the keys apply, because they can't redirect a login that works
+	if !named && !all { // only the keys apply, because they can't redirect a login that works
 		s.Untaken = general
 		clear(first)
 	}

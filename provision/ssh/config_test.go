@@ -76,6 +76,11 @@ Host *
 			t.Errorf("%s (-want +got)\n%s", tt.aliases, diff)
 		}
 	}
+	for alias, want := range map[string]string{"taishan": "everybody", "shaolin": ""} {
+		if user, _ := c.GeneralLogin(alias); user != want {
+			t.Errorf("the general user of %s is %q, want %q", alias, user, want)
+		}
+	}
 }
 
 func TestConfigMistakes(t *testing.T) {
