@@ -55,7 +55,7 @@ var unrelated = regexp.MustCompile(`comm="haproxy" .*tcontext=\w+:\w+:(?:usr|ura
 	`:keepalived_t:s0 tcontext=\w+:\w+:(?:security|ifconfig_exec|init)_t|\{ (?:getattr|relabelfrom) \} .* comm="setsebool"`)
 
 func vmNoDenials(t *testing.T, w *world) {
-	got := w.ssh(t, vmWorker, `systemctl start kinstall-repair.service kinstall-backup.service && grep -E '^type=(AVC|USER_AVC|SELINUX_ERR|DAEMON_START) ' /var/log/audit/audit.log`)
+	got := w.ssh(t, vmWorker, `systemctl start kinstall-repair kinstall-backup kinstall-renewal kinstall-metrics kinstall-defragment && grep -E '^type=(AVC|USER_AVC|SELINUX_ERR|DAEMON_START) ' /var/log/audit/audit.log`)
 	for line := range strings.Lines(got) {
 		if concernsCluster.MatchString(line) && !unrelated.MatchString(line) {
 			t.Error(line)
