@@ -11,18 +11,20 @@ import (
 	"strings"
 	"time"
 
+	admissionv1 "k8s.io/api/admissionregistration/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/dynamic"
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// The variable pressures lists the node conditions that are false on a healthy node
+// pressures lists the node conditions that are false on a healthy node
 // (https://kubernetes.io/docs/reference/node/node-status/#condition).
 var pressures = []corev1.NodeConditionType{corev1.NodeDiskPressure, corev1.NodeMemoryPressure, corev1.NodePIDPressure, corev1.NodeNetworkUnavailable}
 
@@ -355,4 +357,54 @@ func (c *Client) DeleteNode(ctx context.Context, name string) error {
 		}
 		return err
 	})
+}
+
+// forgottenPrefix starts the name of the admission policy, and of its binding, that keeps a
+// forgotten host from registering. Kubernetes can't revoke the kubelet's certificate.
+const forgottenPrefix = "kinstall-forgotten-"
+
+func (c *Client) admissionPolicies() (policies, bindings dynamic.ResourceInterface) {
+	version := admissionv1.SchemeGroupVersion
+	return c.dynamic.Resource(version.WithResource("validatingadmissionpolicies")), c.dynamic.Resource(version.WithResource("validatingadmissionpolicybindings"))
+}
+
+// DenyRegistration makes the API refuse a new Node with this name.
+func (c *Client) DenyRegistration(ctx context.Context, node string) error {
+	type object = map[string]any
+	create := func(in dynamic.ResourceInterface, kind string, spec object) error {
+		return c.retry(ctx, "deny the registration of node "+node, nil, func(ctx context.Context) error {
+			_, err := in.Create(ctx, &unstructured.Unstructured{Object: object{
+				"apiVersion": admissionv1.SchemeGroupVersion.String(), "kind": kind, "metadata": object{"name": forgottenPrefix + node}, "spec": spec,
+			}}, metav1.CreateOptions{})
+			if apierrors.IsAlreadyExists(err) {
+				return nil
+			}
+			return err
+		})
+	}
+	policies, bindings := c.admissionPolicies()
+	err := create(policies, "ValidatingAdmissionPolicy", object{
+		"matchConstraints": object{"resourceRules": []any{object{
+			"apiGroups": []any{""}, "apiVersions": []any{"v1"}, "operations": []any{"CREATE"}, "resources": []any{"nodes"}, "resourceNames": []any{node},
+		}}},
+		"validations": []any{object{"expression": "false", "message": fmt.Sprintf("%s was removed with kinstall apply -forget; add it to the inventory, and apply", node)}},
+	})
+	if err != nil {
+		return err
+	}
+	return create(bindings, "ValidatingAdmissionPolicyBinding", object{"policyName": forgottenPrefix + node, "validationActions": []any{"Deny"}})
+}
+
+// AllowRegistration undoes DenyRegistration.
+func (c *Client) AllowRegistration(ctx context.Context, node string) error {
+	policies, bindings := c.admissionPolicies()
+	for _, in := range []dynamic.ResourceInterface{bindings, policies} {
+		err := c.retry(ctx, "allow the registration of node "+node, apierrors.IsForbidden, func(ctx context.Context) error {
+			return in.Delete(ctx, forgottenPrefix+node, metav1.DeleteOptions{})
+		})
+		if err != nil && !apierrors.IsNotFound(err) {
+			return err
+		}
+	}
+	return nil
 }
