@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/kinstall/kinstall/cmd/internal/exit"
@@ -63,5 +64,21 @@ func TestInitUsesTheLoginForAllHosts(t *testing.T) {
 	run(th.console, backend{Backend: pipeline.Real()}, th.signals, []string{"init", "-trust-on-first-use", target.Address})
 	if server.Counts().Execs == 0 {
 		t.Errorf("init did not log in:\n%s", th.err.String())
+	}
+}
+
+func TestInterruptedInitWritesNothing(t *testing.T) {
+	th := newTestHarness(t)
+	t.Setenv("HOME", t.TempDir())
+	interrupt := sync.OnceFunc(func() { th.signals <- os.Interrupt })
+	server := sshtest.New(t, sshtest.Options{Handler: func(string, io.Reader, io.Writer, io.Writer) int {
+		interrupt()
+		<-t.Context().Done()
+		return 1
+	}})
+	target := server.Target("cp1")
+	code := run(th.console, backend{Backend: pipeline.Real()}, th.signals, []string{"init", "-trust-on-first-use", "-ssh-key", target.KeyFiles[0], target.User + "@" + server.Addr()})
+	if _, err := os.Lstat(starterFile); code != exit.Interrupted || err == nil {
+		t.Errorf("exit code %d; %s: %v\n%s", code, starterFile, err, th.err.String())
 	}
 }
