@@ -52,6 +52,7 @@ func TestOperationsDefragment(t *testing.T) {
 		}},
 		{"the timer waits for all members, and takes the leader last", func(t *testing.T) {
 			fragment(t, "15")
+			w.ssh(t, "shaolin", etcdTestCtl+" defrag") // a member that reports no unused space is not skipped
 			w.ssh(t, "wudang", "systemctl stop etcd")
 			if got := timers(t, "shaolin", "emei"); len(got) > 0 {
 				t.Errorf("without a member: %q", got)

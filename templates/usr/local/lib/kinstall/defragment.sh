@@ -1,7 +1,7 @@
 #!/bin/sh
-# Written by kinstall. Defragments each etcd member that has much unused space in its
-# database. A member answers no requests meanwhile, so the members go one at a time, the
-# leader last, and only while all of them are healthy.
+# Written by kinstall. Defragments all etcd members if one of them has much unused space
+# in its database. A member answers no requests meanwhile, so the members go one at a time,
+# the leader last, and only while all of them are healthy.
 #
 # With the argument "timer" (kinstall-defragment.timer), only the leader does this.
 set -eu
@@ -35,13 +35,14 @@ while :; do
 		if [ "${1-}" = timer ]; then exit 0; fi
 		exit 1
 	fi
-	next=$(echo "$members" | awk -v finished="$finished " '$2 >= {{.Unused}} && !index(finished, " " $3 " ") { print $3; exit }')
+	# One member is enough: until its next writes, a member counts compacted data as used.
+	if [ -z "$finished" ] && ! echo "$members" | awk '$2 >= {{.Unused}} { due = 1 } END { exit !due }'; then exit 0; fi
+	next=$(echo "$members" | awk -v finished="$finished " '!index(finished, " " $3 " ") { print $3; exit }')
 	if [ -z "$next" ]; then break; fi
 	ETCDCTL_COMMAND_TIMEOUT=5m etcdctl --endpoints "$next" defrag
 	finished="$finished $next"
 done
 
 # etcd raises the alarm again if a database is still too large. Other alarms must stay.
-if [ -z "$finished" ]; then exit 0; fi
 alarms=$(etcdctl --endpoints "$own" alarm list)
 if [ -n "$alarms" ] && ! echo "$alarms" | grep -qv NOSPACE; then etcdctl --endpoints "$own" alarm disarm; fi
