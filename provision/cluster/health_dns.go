@@ -24,7 +24,7 @@ const (
 	logLines    = 200
 	// watchRetry is the longest pause after which CoreDNS repeats a failed request.
 	watchRetry = time.Minute
-	// The constant persistent is how long CoreDNS's requests must keep failing before kinstall
+	// persistent is how long CoreDNS's requests must keep failing before kinstall
 	// reports a problem. Shorter failures are normal, because a starting API server may briefly
 	// reject valid tokens.
 	persistent = 10 * time.Second
@@ -99,10 +99,14 @@ func (h *healthCheck) rejectionsInLogs(ctx context.Context, pods []corev1.Pod) e
 		options := &corev1.PodLogOptions{Container: "coredns", Timestamps: true, TailLines: &lines, SinceSeconds: &seconds}
 		logs[i], errs[i] = h.readLog(ctx, metav1.NamespaceSystem, pods[i].Name, options)
 	})
-	var unread []string
+	var unread logsError
 	for i := range pods {
 		if errs[i] != nil {
-			unread = append(unread, pods[i].Spec.NodeName)
+			// A pod's status can be outdated, as after a restore. If the pod is gone (404) or its
+			// container does not run (400), there is nothing to check.
+			if !apierrors.IsNotFound(errs[i]) && !apierrors.IsBadRequest(errs[i]) {
+				unread = logsError{errs[i], append(unread.nodes, pods[i].Spec.NodeName)}
+			}
 			continue
 		}
 		var first, last time.Time
@@ -119,8 +123,8 @@ func (h *healthCheck) rejectionsInLogs(ctx context.Context, pods []corev1.Pod) e
 			h.found.DNSRejected = append(h.found.DNSRejected, fact.RejectedPod{Name: pods[i].Name, Node: pods[i].Spec.NodeName, Message: message, Age: age})
 		}
 	}
-	if len(unread) == len(pods) {
-		return &logsError{errs[0], unread}
+	if unread.error != nil && !slices.Contains(errs, nil) {
+		return &unread
 	}
 	return nil
 }

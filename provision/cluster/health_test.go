@@ -70,7 +70,7 @@ func (api healthAPI) serve(t *testing.T) http.HandlerFunc {
 			return healthNow.Add(-d).Format(time.RFC3339)
 		})
 		var code int
-		if _, err := fmt.Sscanf(text, "%d ", &code); err == nil && name != "log" {
+		if _, err := fmt.Sscanf(text, "%d ", &code); err == nil && http.StatusText(code) != "" {
 			respondStatus(w, code, "", text[4:])
 			return
 		}
@@ -148,6 +148,10 @@ func TestHealthChecks(t *testing.T) {
 			fact.Health{DNSRejected: []fact.RejectedPod{{Name: "coredns-1", Node: "a", Message: "Failed to watch: failed to list *v1.Service: Unauthorized", Age: 5 * time.Second}}}},
 		{"CoreDNS got 401 for a moment", healthAPI{"log": "@7s" + rejection + "@5s" + rejection}, fact.Health{}},
 		{"CoreDNS has recovered", healthAPI{"log": "@110s" + rejection + "@70s" + rejection}, fact.Health{}},
+		{"CoreDNS's pod was replaced", healthAPI{"log": `404 pods "coredns-1" not found`}, fact.Health{}},
+		{"CoreDNS's container is being replaced", healthAPI{"log": `400 container "coredns" in pod "coredns-1" is waiting to start: ContainerCreating`}, fact.Health{}},
+		{"CoreDNS's log is forbidden", healthAPI{"log": "403 forbidden"},
+			fact.Health{Unchecked: []fact.Unchecked{{What: "whether CoreDNS can read the API", Why: "forbidden", Nodes: []string{"a"}}}}},
 		{"ServiceAccount of CoreDNS is gone", healthAPI{"coredns": "404 not found"},
 			fact.Health{DNSRejected: []fact.RejectedPod{{Name: "coredns-1", Node: "a", Message: "its ServiceAccount coredns was deleted, so its token is invalid"}}}},
 	} {
