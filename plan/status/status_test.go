@@ -189,6 +189,21 @@ func TestStatus(t *testing.T) {
 	}
 }
 
+// A host has no renewal timer with an external signer, or if the user has turned it off.
+func TestStatusSaysWhatToSchedule(t *testing.T) {
+	w := newWorld(t)
+	advises := func() bool {
+		return strings.Contains(strings.Join(status.New(w.delta(), w.failed).Notes, "\n"), "-renewals-only -yes` once a day")
+	}
+	if advises() {
+		t.Error("status advises a scheduled apply, although the hosts renew their certificates")
+	}
+	w.host("master-1", func(o *plan.Observation) { delete(o.Facts.Host.State.Resources, "unit:kinstall-renewal.timer") })
+	if !advises() {
+		t.Error("status does not say that the user must schedule the renewals")
+	}
+}
+
 // A single fault produces a single finding, even if it makes several checks fail.
 func TestOneCauseOneFinding(t *testing.T) {
 	for _, name := range []string{"a member is down", "a kubelet has failed", "a host is down", "a balancer has failed"} {
