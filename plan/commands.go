@@ -91,13 +91,13 @@ func (p *Plan) Restore(s resource.Snapshot) *Plan {
 // to the hosts that were removed from the inventory, and to the given hosts. The plan's inventory
 // must not list the given hosts.
 func (p *Plan) Reset(hosts []inventory.Host, how resource.Reset) *Plan {
-	return p.with(takeover.Planner{Planner: reset.NewHosts(hosts, how)})
+	return p.with(takeover.Planner{Planner: reset.NewHosts(hosts, how, takeover.CheckReset)})
 }
 
 // Dismantle returns a plan that uninstalls a whole cluster and restores all hosts to their original
 // state. It works even if the cluster is down.
 func Dismantle(inv *inventory.Inventory, how resource.Reset) *Plan {
-	p := &Plan{Inventory: inv, command: reset.Cluster{How: how}}
+	p := &Plan{Inventory: inv, command: reset.Cluster{How: how, Check: takeover.CheckReset}}
 	for _, h := range inv.Hosts {
 		p.Steps = append(p.Steps, Step{Host: h.Name, Resource: how})
 	}

@@ -17,7 +17,8 @@ import (
 // the Kubernetes API nor etcd, because the cluster may be down.
 type Cluster struct {
 	apply.Ordinary
-	How resource.Reset
+	How   resource.Reset
+	Check Check
 }
 
 // Queries returns only the queries for a host's original state and its pod network.
@@ -41,7 +42,7 @@ func (r Cluster) Diff(v model.View) *apply.Delta {
 		host, _ := v.Plan.Host(name)
 		problems := preflight.CheckOwner(v.Plan.Inventory, host, v.Observed.Hosts[name])
 		if len(problems) == 0 {
-			problems = checkImported(v, name)
+			problems = r.Check(v, name)
 		}
 		if d.Problems = append(d.Problems, problems...); len(problems) == 0 {
 			d.Reorder(func(g *order.Graph) { g.Uninstall(name) })

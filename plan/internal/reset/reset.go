@@ -17,17 +17,21 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
+// Check returns the problems that rule out the reset of a host.
+type Check func(v model.View, host string) []model.Problem
+
 // Hosts plans an apply that also resets the hosts that it removes.
 type Hosts struct {
 	apply.Ordinary
 	how   resource.Reset
 	named []inventory.Host
+	check Check
 }
 
 // NewHosts returns a planner that also removes the named hosts, even if the control-plane nodes have
 // no record of them.
-func NewHosts(named []inventory.Host, how resource.Reset) Hosts {
-	return Hosts{apply.Ordinary{Scheme: order.Scheme{Removal: removal(how)}}, how, named}
+func NewHosts(named []inventory.Host, how resource.Reset, check Check) Hosts {
+	return Hosts{apply.Ordinary{Scheme: order.Scheme{Removal: removal(how)}}, how, named, check}
 }
 
 // ElsewhereQueries adds the queries for the original state and the pod network of a host that is being removed.
@@ -56,11 +60,11 @@ func (r Hosts) Departures(p *model.Index, observed model.Observed) []model.Depar
 	return leaving
 }
 
-// Diff also refuses to reset imported hosts, and names the networks that stay on the hosts.
+// Diff also checks each host, and names the networks that stay on the hosts.
 func (r Hosts) Diff(v model.View) *apply.Delta {
 	d := r.Ordinary.Diff(v)
 	for _, l := range v.Leaving {
-		d.Problems = append(d.Problems, checkImported(v, l.Name)...)
+		d.Problems = append(d.Problems, r.check(v, l.Name)...)
 		d.Risks = append(d.Risks, preflight.NetworkLeftovers(l.Name, v.Observed.Facts(l.Name))...)
 	}
 	return d
@@ -78,16 +82,6 @@ func hostsOf(d *apply.Delta) (hosts []string) {
 		hosts = append(hosts, item.Step.Host)
 	}
 	return hosts
-}
-
-// checkImported refuses a host that still has kubeadm's saved files. The reset would restore them,
-// and so start kubeadm's components again.
-func checkImported(v model.View, host string) []model.Problem {
-	if v.Observed.Facts(host).Host.State.Imported == nil {
-		return nil
-	}
-	return []model.Problem{{Code: "takeover-not-finalized", Host: host, Summary: "can't be reset before the takeover from kubeadm is finalized",
-		Hint: fmt.Sprintf("run `kinstall import -finalize %[1]s` first. To return the cluster to kubeadm instead: `kinstall import -rollback %[1]s`", model.ShellWord(v.Plan.Inventory.Path))}}
 }
 
 // removal deletes a host's containers, and restores its original files and settings after

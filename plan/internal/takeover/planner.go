@@ -1,6 +1,7 @@
 package takeover
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/kinstall/kinstall/plan/internal/apply"
@@ -70,6 +71,16 @@ func (a Afterwards) Diff(v model.View) *apply.Delta {
 	d := &apply.Delta{View: model.View{Plan: v.Plan, Observed: v.Observed, Unreachable: v.Unreachable}}
 	d.Problems = []model.Problem{{Code: "takeover-incomplete", Host: model.Cluster, Summary: a.Command + " is not possible before the takeover from kubeadm is complete", Hint: "run `kinstall apply` first"}}
 	return d
+}
+
+// CheckReset refuses a host that still has kubeadm's saved files. A reset would restore them, and so
+// start kubeadm's components again.
+func CheckReset(v model.View, host string) []model.Problem {
+	if !isImported(v.Observed.Facts(host)) {
+		return nil
+	}
+	return []model.Problem{{Code: "takeover-not-finalized", Host: host, Summary: "can't be reset before the takeover from kubeadm is finalized",
+		Hint: fmt.Sprintf("run `kinstall import -finalize %[1]s` first. To return the cluster to kubeadm instead: `kinstall import -rollback %[1]s`", model.ShellWord(v.Plan.Inventory.Path))}}
 }
 
 // takingOver returns the planner of the takeover. It updates the services in another order than an
