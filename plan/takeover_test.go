@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/kinstall/kinstall/plan/fact"
-	"github.com/kinstall/kinstall/plan/internal/keys"
 	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/takeover"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -255,8 +255,9 @@ func TestEndOfTakeover(t *testing.T) {
 }
 
 func TestKeysOfKubeadm(t *testing.T) {
-	facts := fact.NewSet(fact.Host{State: fact.State{Resources: map[string]*fact.Record{string(layout.PodID(layout.APIServerPod)): {Digest: fact.KubeadmDigest}}}})
-	facts.Put(fact.Key{Kind: fact.KindCondition, Name: "kubeadm-encryption"}, []string{base64.StdEncoding.EncodeToString([]byte(`# found
+	p := importedPlan(t, importable(1), nil)
+	observed := kubeadmWorld(t, importable(1)).observe(p)
+	observed.Facts("master-0").Put(fact.Key{Kind: fact.KindCondition, Name: "kubeadm-encryption"}, []string{base64.StdEncoding.EncodeToString([]byte(`# found
 kind: AAAA
 resources:
 - resources: [secrets]
@@ -264,8 +265,9 @@ resources:
   - aescbc: {keys: [{name: new, secret: AAAA}, {name: old, secret: AAAA}]}
   - identity: {}
 `))})
-	ring, encrypts := keys.OfKubeadm(facts, nil, nil)
-	if got, want := ring.Words("secrets"), "aescbc key new, also decrypts: aescbc key old, unencrypted"; !encrypts || got != want {
+	p.Adopt(observed)
+	ring := model.PredecessorOf(observed.Facts("master-0")).Keyring
+	if got, want := ring.Words("secrets"), "aescbc key new, also decrypts: aescbc key old, unencrypted"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

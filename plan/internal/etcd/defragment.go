@@ -21,7 +21,7 @@ func Defragmentation(p *model.Index, observed model.Observed) *model.Item {
 	}
 	certificate := resource.Certificate{Path: layout.EtcdBackupCert}
 	for _, m := range found.Members {
-		if facts, reached := observed.Learnt(m.Name); !reached || !p.Has(m.Name, certificate.ID()) || facts.Host.State.RunByKubeadm(layout.EtcdUnit) {
+		if facts, reached := observed.Learnt(m.Name); !reached || !p.Has(m.Name, certificate.ID()) || model.PredecessorOf(facts).Runs(layout.EtcdUnit) {
 			continue
 		}
 		// The step brings the script, because an earlier version may have installed the host. The

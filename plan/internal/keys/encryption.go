@@ -2,14 +2,9 @@ package keys
 
 import (
 	"bytes"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
-
-	apiserverv1 "k8s.io/apiserver/pkg/apis/apiserver/v1"
-	"sigs.k8s.io/yaml"
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/component"
@@ -65,8 +60,8 @@ func Holders(p *model.Index, observed model.Observed) (holders []keyring.Holder,
 			holder.Living = true
 			holder.Runs = bytes.Contains(manifest.Content, []byte("--"+layout.EncryptionFlag+"="))
 		}
-		if ring, encrypts := OfKubeadm(o.Facts, p.Keyring, p.Keys); encrypts {
-			holder.Runs = false // it reads kubeadm's file
+		if ring := model.PredecessorOf(o.Facts).Keyring; ring != nil {
+			holder.Runs = false // it reads the other installer's file
 			if !exists {
 				holder.Ring, holder.Imported = ring, true
 			}
@@ -179,78 +174,4 @@ func withoutKeys(p *model.Index) []model.Problem {
 		problems = append(problems, model.Problem{Code: "encryption-limit", Host: host, Summary: "the encryption keys change, and every API server needs them, but -limit excludes this host", Hint: "add the host to -limit, or run without -limit"})
 	}
 	return problems
-}
-
-const keysQuery = "kubeadm-encryption"
-
-// KubeadmQuery returns the query that OfKubeadm needs from a control-plane node.
-func KubeadmQuery() fact.Query {
-	return fact.Query{Kind: fact.KindCondition, Name: keysQuery, Script: keysScript}
-}
-
-// keysScript prints the encryption configuration of kubeadm's API server without its secrets, in
-// base64. The shortest valid secret has 22 characters before its padding. The flag holds a path in
-// the container, so the script reads the file through the server's process if that is running.
-const keysScript = `manifest=` + layout.ManifestDirectory + `/` + layout.APIServerPod + `.yaml
-grep -qs kinstall.io/inputs "$manifest" && exit
-file=$(sed -n 's/^[ "'\''-]*--` + layout.EncryptionFlag + `=\([^ "'\'']*\).*/\1/p' "$manifest" | tail -n 1)
-[ -n "$file" ] || exit
-for pid in $(pidof ` + layout.APIServerPod + `); do
-	if [ -r "/proc/$pid/root$file" ]; then file=/proc/$pid/root$file; break; fi
-done
-{ echo '# found'; sed -E 's|[A-Za-z0-9+/]{22,}=*|AAAA|g' "$file"; } | base64`
-
-// OfKubeadm returns the encryption keys of a host's API server if that server still has kubeadm's
-// manifest and encrypts data. The fingerprints come from the key files in the pki directory, and
-// the settings of a KMS plugin from the wanted keys. The keyring is empty if the server's file
-// can't be read.
-func OfKubeadm(facts fact.Set, wanted resource.Keyring, files map[string]resource.EncryptionKeyFile) (ring resource.Keyring, encrypts bool) {
-	lines, _ := facts.Condition(keysQuery)
-	if len(lines) == 0 || !facts.Host.State.RunByKubeadm(string(layout.PodID(layout.APIServerPod))) {
-		return nil, false
-	}
-	ring = resource.Keyring{}
-	var config apiserverv1.EncryptionConfiguration
-	text, err := base64.StdEncoding.DecodeString(strings.Join(lines, ""))
-	if err != nil || yaml.Unmarshal(text, &config) != nil {
-		return ring, true
-	}
-	for _, entry := range config.Resources {
-		var keys []resource.StorageKey
-		add := func(provider string, secrets []apiserverv1.Key) {
-			for _, secret := range secrets {
-				keys = append(keys, resource.StorageKey{Provider: provider, Name: secret.Name, Fingerprint: files[secret.Name].Fingerprint})
-			}
-		}
-		for _, p := range entry.Providers {
-			switch {
-			case p.AESCBC != nil:
-				add(inventory.ProviderAESCBC, p.AESCBC.Keys)
-			case p.Secretbox != nil:
-				add(inventory.ProviderSecretbox, p.Secretbox.Keys)
-			case p.AESGCM != nil:
-				add("aesgcm", p.AESGCM.Keys)
-			case p.KMS != nil:
-				keys = append(keys, pluginKey(p.KMS.Name, wanted))
-			default:
-				keys = append(keys, resource.InTheClear())
-			}
-		}
-		for _, name := range entry.Resources {
-			if ring[name] == nil { // an API server uses the first entry that lists a resource
-				ring[name] = keys
-			}
-		}
-	}
-	return ring, true
-}
-
-func pluginKey(name string, wanted resource.Keyring) resource.StorageKey {
-	key := resource.StorageKey{Provider: inventory.ProviderKMS, Name: name}
-	for _, known := range wanted.Keys() {
-		if known.Is(key) {
-			return known
-		}
-	}
-	return key
 }

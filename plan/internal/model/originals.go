@@ -15,8 +15,8 @@ func AllOriginals(items []Item, observed Observed) map[string][]fact.Original {
 		item := &items[i]
 		host := item.Step.Host
 		facts := observed.Facts(host)
-		id := string(item.Step.Resource.ID())
-		if host == Operator || host == Cluster || facts.Host.State.Resources[id] != nil && !facts.Host.State.RunByKubeadm(id) {
+		id := item.Step.Resource.ID()
+		if host == Operator || host == Cluster || facts.Host.State.Resources[string(id)] != nil && !PredecessorOf(facts).Runs(id) {
 			continue
 		}
 		if taken := Originals(item, facts); len(taken) > 0 {
@@ -67,9 +67,7 @@ func Originals(item *Item, facts fact.Set) []fact.Original {
 		}
 	case resource.Unit:
 		add(fact.OriginalUnit, append(slices.Clone(r.Idle), r.Name)...)
-		if file := kubeadmFiles[r.Name]; file != "" && facts.Host.State.RunByKubeadm(string(r.ID())) {
-			add(fact.OriginalFile, file)
-		}
+		add(fact.OriginalFile, PredecessorOf(facts).Services[r.ID()]...)
 	case resource.Sysctl:
 		add(fact.OriginalSysctl, r.Key)
 	case resource.Package:
@@ -83,10 +81,6 @@ func Originals(item *Item, facts fact.Set) []fact.Original {
 	}
 	return all
 }
-
-// kubeadmFiles maps a unit to the file that is removed or masked when the unit is taken over from
-// kubeadm.
-var kubeadmFiles = map[string]string{layout.EtcdService: resource.KubeadmEtcdManifest, layout.KubeletUnit: resource.KubeadmDropIn}
 
 // createdByDaemons returns the directories, network interfaces and units that packages, runtimes,
 // kubelets and CNI plugins create themselves. Docker's are included only if the docker argument is

@@ -110,8 +110,8 @@ func (c comparison) kubeletChanges(h *inventory.Host, facts fact.Set) []settingC
 			change.current = stored
 		case stored != "", change.current == change.wanted, currentConfig == nil && configDiffers, !c.inService(facts, layout.KubeletUnit):
 			continue
-		case s.field == "cgroupDriver" && facts.Host.State.RunByKubeadm(string(layout.UnitID(layout.KubeletUnit))):
-			continue // the kubelet uses containerd's driver, which the takeover compares instead
+		case slices.Contains(model.PredecessorOf(facts).Overridden, s.field):
+			continue
 		default:
 			change.prepared = !runsSteadily(facts, layout.KubeletUnit) || s.field != "" && c.unchangedInInventory(h.Name, facts, layout.KubeletConfig, unitFile)
 		}

@@ -168,7 +168,7 @@ func (c comparison) clusterInUse() bool {
 				return true
 			}
 		}
-		if facts.Host.State.Imported != nil {
+		if model.PredecessorOf(facts).Installed {
 			return true
 		}
 		manifest, _ := c.currentFile(h.Name, layout.ManifestPath(layout.APIServerPod))

@@ -8,7 +8,6 @@ import (
 	"github.com/kinstall/kinstall/internal/keyset"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/component"
-	"github.com/kinstall/kinstall/plan/internal/keys"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -49,7 +48,7 @@ func Queries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 		queries = append(queries, resource.Process{Host: h.Name, Pod: etcdPod}.Query(), etcdProcessQuery)
 	}
 	if h.Has(inventory.RoleMaster) {
-		queries = append(queries, keys.KubeadmQuery(), mountedQuery)
+		queries = append(queries, keysQuery, mountedQuery)
 		for _, file := range savedCertificates {
 			queries = append(queries, fact.Query{Kind: fact.KindCertificates, Name: file})
 		}
@@ -89,6 +88,7 @@ func (c Cluster) Adopt(observed model.Observed) (adopted []string) {
 				}
 				if o.Err == nil {
 					adjustFacts(o.Facts)
+					c.predecessor(o.Facts).AddTo(o.Facts)
 				}
 			}
 		}
@@ -160,6 +160,23 @@ func exists(facts fact.Set, path string) bool {
 
 func isKubeadms(facts fact.Set, id resource.ID) bool {
 	return facts.Host.State.RunByKubeadm(string(id))
+}
+
+// displaced holds the file that is removed or masked when a unit is taken over.
+var displaced = map[resource.ID][]string{layout.EtcdUnit: {resource.KubeadmEtcdManifest}, kubeletID: {resource.KubeadmDropIn}}
+
+// predecessor describes kubeadm's part of a host to the ordinary apply.
+func (c Cluster) predecessor(facts fact.Set) model.Predecessor {
+	p := model.Predecessor{Installed: isImported(facts), Services: map[resource.ID][]string{}, Keyring: c.keyring(facts)}
+	for _, id := range services {
+		if isKubeadms(facts, id) {
+			p.Services[id] = displaced[id]
+		}
+	}
+	if p.Runs(kubeletID) {
+		p.Overridden = []string{"cgroupDriver"} // the kubelet uses containerd's driver, which Conflicts compares
+	}
+	return p
 }
 
 // adjustFacts changes the facts that describe the services which kubeadm still runs on a host.

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
-	"github.com/kinstall/kinstall/plan/internal/keys"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -197,8 +196,8 @@ func (c Cluster) keepsKeys(facts fact.Set) bool {
 	if !hasAPIServer(facts) {
 		return true
 	}
-	ring, encrypts := keys.OfKubeadm(facts, c.Keyring, nil)
-	if encrypts && len(ring) == 0 {
+	ring := c.keyring(facts)
+	if ring != nil && len(ring) == 0 {
 		return false
 	}
 	for _, name := range append(ring.Resources(), c.Keyring.Resources()...) {
