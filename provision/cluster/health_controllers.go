@@ -18,9 +18,9 @@ const (
 	controllerManager = "kube-controller-manager"
 	scheduler         = "kube-scheduler"
 
-	// The constant takeover is how long a standby controller manager or scheduler may need to
-	// acquire an expired leader Lease.
-	takeover = 15 * time.Second
+	// failoverTime is how long a standby controller manager or scheduler may need to acquire an
+	// expired leader Lease.
+	failoverTime = 15 * time.Second
 	// reactionTime is how long a controller may take to notice new work.
 	reactionTime = time.Minute
 	// sampledWorkloads limits how many Deployments and ReplicaSets are read.
@@ -40,7 +40,7 @@ func (h *healthCheck) expiredLeases(ctx context.Context) ([]fact.StalledControll
 		if len(leases) > 0 && leases[0].Spec.RenewTime != nil && leases[0].Spec.LeaseDurationSeconds != nil {
 			spec := leases[0].Spec
 			age := h.now.Sub(spec.RenewTime.Time)
-			if age <= time.Duration(*spec.LeaseDurationSeconds)*time.Second+takeover {
+			if age <= time.Duration(*spec.LeaseDurationSeconds)*time.Second+failoverTime {
 				continue
 			}
 			found.Evidence = fmt.Sprintf("its Lease was last renewed %s ago", age.Round(time.Second))

@@ -144,7 +144,7 @@ func DistinctVersions(found []HostVersion) []string {
 	return slices.Compact(versions)
 }
 
-// The type software is a component and the version that the inventory sets for it.
+// software is a component and the version that the inventory sets for it.
 type software struct {
 	Versioned
 	Wanted string

@@ -91,7 +91,7 @@ func Repository(file *url.URL) (Login, error) {
 		case login.User == nil || path.Ext(file.Path) != ".tgz":
 			// A host such as a Git server also serves unrelated public files, and may refuse them
 			// to a client that sends the wrong credentials.
-		case listed.User == nil && (own || entry.PassCredentialsAll) && lists(settings.RepositoryCache, entry, file):
+		case listed.User == nil && (own || entry.PassCredentialsAll) && indexHas(settings.RepositoryCache, entry, file):
 			listed = login
 		case own && sameHost.User == nil:
 			sameHost = login
@@ -106,9 +106,8 @@ func Repository(file *url.URL) (Login, error) {
 	return sameHost, nil
 }
 
-// The function lists reports whether Helm's cached index of a repository has a chart with the given
-// URL.
-func lists(cache string, entry *repo.Entry, file *url.URL) bool {
+// indexHas reports whether Helm's cached index of a repository has a chart with the given URL.
+func indexHas(cache string, entry *repo.Entry, file *url.URL) bool {
 	index, err := repo.LoadIndexFile(filepath.Join(cache, helmpath.CacheIndexFile(entry.Name)))
 	if err != nil {
 		return false

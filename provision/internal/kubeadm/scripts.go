@@ -61,20 +61,20 @@ var StopAPIServer = fmt.Sprintf(`if [ -n "$pod" ]; then
 // Restarted is the line that ReturnScript prints if it restarts the service.
 const Restarted = "restarted"
 
-// The constant functions defines the shell functions of the scripts that restore files.
+// shellFunctions defines the shell functions of the scripts that restore files.
 //
 // Containers remember the paths of the runc and the shim that started them. Where the host had no
 // such file, "restore" therefore leaves a script that runs the program from the host's package.
 //
 //go:embed functions.sh
-var functions string
+var shellFunctions string
 
 // ReturnScript returns a script that restores the given files, and runs a service as kubeadm
 // configured it. A service that already runs with these files is not restarted. For kube-proxy, the
 // script only stops the unit.
 func ReturnScript(id resource.ID, files []string, etcdDataDir string) string {
 	var b strings.Builder
-	b.WriteString(functions)
+	b.WriteString(shellFunctions)
 	restore := func(files ...string) {
 		for _, file := range files {
 			b.WriteString("restore " + shell.Quote(file) + "\n")
@@ -118,13 +118,13 @@ func ReturnScript(id resource.ID, files []string, etcdDataDir string) string {
 var UnblockKubelet = "if [ -n \"$changed\" ]; then\n" + service.FindOldPodScript(resource.StaticPod{Name: APIServerPod}, "") + service.KillOldPod + "fi\n"
 
 // StopUnits is a script that stops the units that kinstall added to a host.
-var StopUnits = functions + `for unit in $(listed unit none); do stop "$unit"; done
+var StopUnits = shellFunctions + `for unit in $(listed unit none); do stop "$unit"; done
 `
 
 // Undo is a script that restores all original files of a host, and deletes kinstall's state last.
 // Unlike a reset, it deletes only empty directories, and keeps packages, kernel parameters and
 // firewall rules, because the cluster keeps running.
-var Undo = functions + `listed file '' | while IFS= read -r file; do restore "$file"; done
+var Undo = shellFunctions + `listed file '' | while IFS= read -r file; do restore "$file"; done
 systemctl daemon-reload
 listed directory '' | while IFS= read -r dir; do
 	set -- $(saved directory "$dir")
