@@ -135,7 +135,7 @@ func (h *testHost) ownDisk(t *testing.T) {
 		if err := os.MkdirAll(at, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := unix.Mount("tmpfs", at, "tmpfs", 0, fmt.Sprintf("size=%d,mode=755", diskSize)); err != nil {
+		if err := mountDisk(at); err != nil {
 			t.Fatalf("a disk for a host: %v", err)
 		}
 		t.Cleanup(func() {
@@ -145,6 +145,10 @@ func (h *testHost) ownDisk(t *testing.T) {
 		})
 	}
 	copyTree(t, before, h.dir)
+}
+
+func mountDisk(at string) error {
+	return unix.Mount("tmpfs", at, "tmpfs", 0, fmt.Sprintf("size=%d,mode=755", diskSize))
 }
 
 func copyTree(t *testing.T, from, to string) {
@@ -160,10 +164,8 @@ func (h *testHost) boot(t *testing.T) {
 	h.pods.Lock() // keep the simulated kubelet from running during the boot
 	defer h.pods.Unlock()
 	units, _ := os.ReadDir(h.path("/run/units"))
-	if out, err := exec.Command("find", h.path("/run"), "-mindepth", "1", "-delete").CombinedOutput(); err != nil {
-		t.Errorf("find: %v\n%s", err, out)
-	}
-	if err := os.MkdirAll(h.path("/run/units"), 0o755); err != nil {
+	// Replace the file system instead of emptying it: a killed script may still finish a system call.
+	if err := errors.Join(unix.Unmount(h.path("/run"), unix.MNT_DETACH), mountDisk(h.path("/run")), os.Mkdir(h.path("/run/units"), 0o755)); err != nil {
 		t.Error(err)
 	}
 	for _, unit := range units {

@@ -40,6 +40,8 @@ var injectedFaults = []injectedFault{
 		w.hosts[faultHosts[0]].DropConnections()
 	}},
 	{name: "power", inject: func(t *testing.T, w *faultWorld, h *testHost) {
+		h.power.Lock()
+		defer h.power.Unlock()
 		w.points.cutPower(h)
 		h.DropConnections()
 		h.boot(t)

@@ -46,6 +46,8 @@ type testHost struct {
 	// empty, the host has no kubelet.
 	node string
 	pods sync.Mutex
+	// power is locked during a power failure, so that no script starts while the host is off.
+	power sync.RWMutex
 
 	mu      sync.Mutex
 	scripts []string
@@ -175,11 +177,13 @@ func (h *testHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer)
 	if h.node != "" {
 		cmd.Args[2], begin = withoutBootstrap(mark, payload, moved), ""
 	}
-	if cmd.Start() != nil {
-		return 127
-	}
-	if h.faults != nil {
+	h.power.RLock()
+	if err = cmd.Start(); err == nil && h.faults != nil {
 		h.faults.started(cmd)
+	}
+	h.power.RUnlock()
+	if err != nil {
+		return 127
 	}
 	go func() {
 		defer pipe.Close()
