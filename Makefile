@@ -184,7 +184,7 @@ test-conformance: build ## run the Kubernetes conformance tests on the inventory
 	$(E2E) -run '^TestConformance$$' ./e2e
 
 .PHONY: test-all
-test-all: test test-networks test-changes test-access test-operations test-addons test-recipes test-earlier test-packages test-distributions test-states test-availability test-examples test-vm test-import test-faults ## run all of the tests above, and test-faults (9 hours)
+test-all: test test-networks test-changes test-access test-operations test-addons test-recipes test-earlier test-packages test-distributions test-states test-availability test-examples test-vm test-import test-faults ## run all of the tests above, and test-faults (10 hours)
 
 .PHONY: test-faults
 test-faults: ## inject a kill, disconnect, power failure, full disk or lost lock between any two script commands, then apply again; updates docs/concepts/reliability.md (30 minutes)
