@@ -55,7 +55,7 @@ func conformanceImagesPiece(v Versions, packages *debian) piece {
 		files = append(files, imageFile(tag))
 	}
 	return piece{
-		name: "conformance-images", version: v.Kubernetes, recipe: []any{"with bash", tools, servers, names, ConformanceImages()}, files: files,
+		name: "conformance-images", version: v.Kubernetes, recipe: []any{"with two shells", tools, servers, names, ConformanceImages()}, files: files,
 		build: func(ctx context.Context, w *workshop) error {
 			var parts testImageParts
 			var err error
@@ -110,11 +110,12 @@ func (p *testImageParts) images() []image {
 		built("agnhost", "agnhost", 0o755), {name: "agnhost-2", link: "agnhost"}, {name: "uploads/", mode: 0o755},
 		upstream("agnhost/porter/localhost.crt"), upstream("agnhost/porter/localhost.key"),
 	}
-	// Debian's BusyBox shell prefers its own applets to the programs in PATH, and drops environment
-	// variables such as data-1.
-	sh := entry{name: "bin/sh", link: "bash"}
+	// Debian's BusyBox shell prefers its own applets to the programs in PATH, so /bin/sh is bash.
 	network := append(p.programs("bin/bash", "bin/ip", "bin/ss", "bin/nc.openbsd", "usr/bin/curl", "usr/bin/dig", "usr/bin/getent", "usr/bin/socat"),
-		sh, entry{name: "bin/nc", link: "nc.openbsd"})
+		entry{name: "bin/sh", link: "bash"}, entry{name: "bin/nc", link: "nc.openbsd"})
+	// One test expects the text of BusyBox's error from /bin/sh. Others run sh from PATH, and need
+	// environment variables such as data-1, which Debian's BusyBox drops.
+	shells := append(p.programs("bin/bash"), entry{name: "usr/local/bin/sh", link: "/bin/bash"})
 	// The test of image volumes looks for this name in a file of the image.
 	release := entry{name: "etc/os-release", mode: 0o644, data: "NAME='A substitute for Alpine Linux'\n"}
 	nginx := append(p.programs("usr/sbin/nginx"),
@@ -126,7 +127,7 @@ func (p *testImageParts) images() []image {
 	return []image{
 		p.image(Agnhost, pause, slices.Concat(agnhost, network)...),
 		p.image(previousAgnhost, pause, slices.Concat(agnhost, network)...),
-		p.image(busyboxImage, v1.Config{Cmd: []string{"sh"}}, append(p.programs("bin/bash"), sh)...),
+		p.image(busyboxImage, v1.Config{Cmd: []string{"sh"}}, shells...),
 		p.image(dnsImage, v1.Config{Cmd: []string{"sh"}}, network...),
 		p.image(kittenImage, serve, agnhost[0], release, upstream("kitten/html/data.json")),
 		p.image(nautilusImage, serve, agnhost[0], upstream("nautilus/html/data.json")),
