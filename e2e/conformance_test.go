@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -22,7 +24,9 @@ import (
 func TestConformance(t *testing.T) {
 	partOf(t, "conformance")
 	w := starterWorld(t)
-	w.upstreamTests(t, components.ConformanceImages(), "--procs", "8", "--focus", `\[Conformance\]`)
+	// More tests at once starve the pods, whose readiness probes time out after one second.
+	procs := strconv.Itoa(2 * runtime.NumCPU())
+	w.upstreamTests(t, components.ConformanceImages(), "--procs", procs, "--focus", `\[Conformance\]`)
 
 	// Some tests pull an image again, which gives it the registry's manifest. Nothing else may differ.
 	r := w.mustRun(t, "plan", "-json", w.inventory)
