@@ -180,7 +180,7 @@ test-import: build ## import clusters that kubeadm installed, then take over, gr
 
 .PHONY: test-conformance
 test-conformance: export KINSTALL_TESTS = conformance
-test-conformance: build ## run the Kubernetes conformance tests on the inventory that init writes (70 minutes)
+test-conformance: build ## run the Kubernetes conformance tests on the inventory that init writes (65 minutes)
 	$(E2E) -run '^TestConformance$$' ./e2e
 
 .PHONY: test-all
