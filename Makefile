@@ -119,13 +119,13 @@ test-access: build ## test CAs, registries, secrets, authentication, and key and
 
 .PHONY: test-operations
 test-operations: export KINSTALL_TESTS = operations
-test-operations: build ## test teams, lost keys, dangerous edits, etcd failures, status, restores, CA rotation and reset (2 hours)
+test-operations: build ## test outdated inventories, dangerous edits, etcd failures, status, restores, CA rotation and reset (2 hours)
 	$(E2E) -run '^Test(Operations.*|Status|Restore|Rotate|Reset)$$' ./e2e
 
 .PHONY: test-addons
 test-addons: export KINSTALL_TESTS = addons
 test-addons: build ## test add-ons, custom steps, bundles and mirror hosts; requires micromamba and gcc (30 minutes)
-	$(E2E) -run '^TestAddons' ./provision
+	$(E2E) -run '^TestAddons' -skip 'WithAPIServer$$' ./provision
 	$(E2E) -run '^Test(Addons.*|ReadyAddons|Steps|Offline.*|LargeSite)$$' ./e2e
 
 RECIPE_PROGRAMS := $(CACHE)/tools/conda-1

@@ -23,9 +23,6 @@ type networkCase struct {
 	name  string
 	block string
 	mtu   string
-	// The field daily is true for the one network that `make test` runs. The other networks run
-	// with `make test-networks`.
-	daily bool
 	proxy string // kube_proxy.mode, if not the default
 	// The field "also" is an optional function with additional checks for this network.
 	also func(*testing.T, *world)
@@ -34,7 +31,7 @@ type networkCase struct {
 func networkCases() []networkCase {
 	return []networkCase{
 		{name: "routes", block: routesBlock, mtu: "1500"},
-		{name: "flannel-vxlan-etcd", block: "network \"flannel\" {\n  backend = \"vxlan\"\n  store   = \"etcd\"\n}", mtu: "1450", daily: true, also: leasesAndRoles},
+		{name: "flannel-vxlan-etcd", block: "network \"flannel\" {\n  backend = \"vxlan\"\n  store   = \"etcd\"\n}", mtu: "1450", also: leasesAndRoles},
 		{name: "flannel-vxlan-kubernetes", block: "network \"flannel\" {\n  backend = \"vxlan\"\n  store   = \"kubernetes\"\n}", mtu: "1450"},
 		{name: "flannel-host-gw-etcd", block: "network \"flannel\" {\n  backend = \"host-gw\"\n  store   = \"etcd\"\n}", mtu: "1500", also: leasesAndRoles},
 		{name: "flannel-host-gw-kubernetes", block: "network \"flannel\" {\n  backend = \"host-gw\"\n}", mtu: "1500"},
@@ -61,16 +58,11 @@ func networkHosts() map[string]string {
 	return map[string]string{"hengshan": "10.91.0.11", "lushan": "10.91.0.12", "yandang": "10.91.0.13"}
 }
 
-// TestNetworks builds a cluster with each network on fresh machines. `make test` runs only the
-// network whose field "daily" is true.
+// TestNetworks builds a cluster with each network on fresh machines.
 func TestNetworks(t *testing.T) {
+	partOf(t, "networks")
 	for _, network := range networkCases() {
-		t.Run(network.name, func(t *testing.T) {
-			if !network.daily {
-				partOf(t, "networks")
-			}
-			proveNetwork(t, network)
-		})
+		t.Run(network.name, func(t *testing.T) { proveNetwork(t, network) })
 	}
 }
 

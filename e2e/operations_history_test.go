@@ -62,6 +62,7 @@ func historyExpectUndoes(t *testing.T, w *world, want ...string) {
 // TestOperationsHistory manages one cluster from an up-to-date directory, an outdated copy and
 // fresh clones.
 func TestOperationsHistory(t *testing.T) {
+	partOf(t, "operations")
 	const songshan = "host \"songshan\" {\n  address = \"10.89.0.13\"\n  roles   = [\"worker\"]\n}\n"
 	w := newWorld(t, "e2e-history", kubernetes("history")...)
 	w.edit(t, songshan, "# more hosts\n")

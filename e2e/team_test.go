@@ -76,9 +76,8 @@ func encryptionBlock(t *testing.T) string {
 	return "\npki {\n  encryption {\n    recipients    = [\"" + identity.Recipient().String() + "\"]\n    identity_file = \"" + file + "\"\n  }\n}\n"
 }
 
-// TestOperationsTeam manages one cluster from several directories, with the commands of
-// docs/guides/teams.md.
-func TestOperationsTeam(t *testing.T) {
+// TestTeam manages one cluster from several directories, with the commands of docs/guides/teams.md.
+func TestTeam(t *testing.T) {
 	w := newWorld(t, "e2e-team", kubernetes("single")...)
 	const host, processes = "taishan", "pidof etcd kube-apiserver kubelet containerd"
 	page, err := os.ReadFile("../docs/guides/teams.md")
