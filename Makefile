@@ -36,8 +36,9 @@ build: ## build bin/kinstall and bin/lab
 
 DIST ?= dist
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
-# Pin the toolchain and the flags, so that the build is reproducible.
-PACKAGES_GO := GOTOOLCHAIN=go1.26.8 GOFLAGS='-buildvcs=false -trimpath' CGO_ENABLED=0
+# Pin the toolchain and the flags, so that the build is reproducible. With other flags than
+# those of .ci/run, CI would compile everything twice.
+PACKAGES_GO := GOTOOLCHAIN=go1.26.8 GOFLAGS='-buildvcs=false -trimpath -gcflags=all=-dwarf=false' CGO_ENABLED=0
 
 .PHONY: packages
 packages: export SOURCE_DATE_EPOCH = $(shell git log -1 --format=%ct)
