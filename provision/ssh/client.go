@@ -128,6 +128,26 @@ func (c *Client) fail(cause error) {
 	})
 }
 
+// openChannel runs a call that opens an SSH channel, and stops waiting for it when the connection
+// ends. In x/crypto/ssh, such a call never returns if it begins while the connection is closing.
+func openChannel[T any](c *Client, open func() (T, error)) (channel T, err error) {
+	type outcome struct {
+		channel T
+		err     error
+	}
+	opened := make(chan outcome, 1)
+	c.onPanic.Go(func() {
+		channel, err := open()
+		opened <- outcome{channel, err}
+	})
+	select {
+	case o := <-opened:
+		return o.channel, o.err
+	case <-c.done:
+		return channel, c.doneCause
+	}
+}
+
 // The method lost returns the error for an operation that a connection loss interrupted.
 func (c *Client) lost(op string) *ConnError {
 	cause := io.ErrUnexpectedEOF

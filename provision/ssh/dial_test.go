@@ -542,6 +542,35 @@ func TestKeepAlive(t *testing.T) {
 	}
 }
 
+func TestConnectionEndsWhileAChannelOpens(t *testing.T) {
+	for name, use := range map[string]func(context.Context, *ssh.Client){
+		"command": func(ctx context.Context, c *ssh.Client) {
+			if _, err := c.Run(ctx, ssh.Command{Script: "true"}); !ssh.IsConnectionLost(err) {
+				t.Errorf("Run = %v", err)
+			}
+		},
+		"lock": func(ctx context.Context, c *ssh.Client) {
+			if _, err := c.Retake(ctx, filepath.Join(t.TempDir(), "lock"), claim("guo")); !ssh.IsConnectionLost(err) {
+				t.Errorf("Retake = %v", err)
+			}
+		},
+		"tunnel": func(ctx context.Context, c *ssh.Client) {
+			if _, err := c.DialContext(ctx, "unix", filepath.Join(t.TempDir(), "socket")); !ssh.IsConnectionLost(err) {
+				t.Errorf("DialContext = %v", err)
+			}
+		},
+		"spare sessions": func(ctx context.Context, c *ssh.Client) { c.SpareSessions(ctx, 2) },
+	} {
+		c := dial(t, sshtest.New(t, sshtest.Options{}).Target("emei"))
+		c.EndWhileOpening(t.Context().Done())
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		if use(ctx, c); ctx.Err() != nil {
+			t.Errorf("%s: waited although the connection had ended", name)
+		}
+		cancel()
+	}
+}
+
 func TestClose(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
 	c := dial(t, s.Target("emei"))

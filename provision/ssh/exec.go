@@ -310,7 +310,7 @@ const (
 func (c *Client) openSession(ctx context.Context, label string) (*gossh.Session, error) {
 	deadline := time.Now().Add(sessionTimeout)
 	for pause := sessionRetryMin; ; pause = min(2*pause, sessionRetryMax) {
-		session, err := c.conn.NewSession()
+		session, err := openChannel(c, c.conn.NewSession)
 		var refused *gossh.OpenChannelError
 		switch {
 		case err == nil:

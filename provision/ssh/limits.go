@@ -3,6 +3,7 @@ package ssh
 import (
 	"context"
 	"errors"
+	"net"
 
 	gossh "golang.org/x/crypto/ssh"
 )
@@ -14,7 +15,7 @@ const SessionsNeeded = 3
 // Forwards reports whether sshd allows forwarding to addr, whether or not anything listens there.
 // It returns false only for an explicit refusal.
 func (c *Client) Forwards(ctx context.Context, addr string) bool {
-	conn, err := c.conn.DialContext(ctx, "tcp", addr)
+	conn, err := openChannel(c, func() (net.Conn, error) { return c.conn.DialContext(ctx, "tcp", addr) })
 	if err == nil {
 		conn.Close()
 	}
@@ -42,7 +43,7 @@ func (c *Client) SpareSessions(ctx context.Context, n int) int {
 	attempts := make(chan attempt, n)
 	for range n {
 		c.onPanic.Go(func() {
-			session, err := c.conn.NewSession()
+			session, err := openChannel(c, c.conn.NewSession)
 			attempts <- attempt{session, err}
 		})
 	}

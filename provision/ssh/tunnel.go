@@ -21,7 +21,7 @@ import (
 // wrap ctx's error.
 func (c *Client) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
 	op := "open tunnel to " + addr
-	channel, err := c.conn.DialContext(ctx, network, addr)
+	channel, err := openChannel(c, func() (net.Conn, error) { return c.conn.DialContext(ctx, network, addr) })
 	var refused *gossh.OpenChannelError
 	switch {
 	case err == nil:
