@@ -71,15 +71,20 @@ func initFits(t *testing.T, w *world) {
 			w.dropForeignSources(t)
 		}
 		proposed := *w
-		proposed.inventory = filepath.Join(t.TempDir(), "inventory.hcl")
-		if err := os.Symlink(filepath.Join(w.dir, toolboxFile), filepath.Join(filepath.Dir(proposed.inventory), toolboxFile)); err != nil {
+		proposed.dir = t.TempDir()
+		proposed.inventory = filepath.Join(proposed.dir, "inventory.hcl")
+		if err := os.Symlink(filepath.Join(w.dir, toolboxFile), filepath.Join(proposed.dir, toolboxFile)); err != nil {
 			t.Fatal(err)
 		}
 		text := w.init(t, proposed.inventory, "operator@10.88.0.11", "operator@10.88.0.12", "operator@10.88.0.13", "operator@10.88.0.14")
 		if !strings.Contains(text, `network "`+network+`"`) || !strings.Contains(text, `host "wudang"`) {
 			t.Errorf("want the network %s and the machines' names:\n%s", network, text)
 		}
-		proposed.edit(t, "policies = true", "") // this test does not build kube-router
+		// This test builds neither kube-router nor flannel. With a pinned digest, a plan needs no image.
+		proposed.edit(t, "policies = true", "")
+		if network == "flannel" {
+			proposed.put(t, "inventory.d/digest.hcl", fmt.Appendf(nil, "artifacts {\n  sha256 = { \"image/flannel\" = \"%064d\" }\n}\n", 0), 0o600)
+		}
 		if problems := proposed.problems(t); len(problems) > 0 {
 			t.Errorf("%+v\n%s", problems, text)
 		}
