@@ -22,7 +22,10 @@ func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 	tb.Helper()
 	g := d.current().Ordering()
 	step := func(i int) *Step { return nodes[i].Items[len(nodes[i].Items)-1].Step }
-	phase := func(i int) int { return slices.Index(g.Phases(), g.PhaseOf(step(i))) }
+	phases := make([]int, len(nodes)) // computed once, because PhaseOf may parse a manifest
+	for i := range nodes {
+		phases[i] = slices.Index(g.Phases(), g.PhaseOf(step(i)))
+	}
 	// latest[i] is the index of the dependency of graph node i that has the latest phase, or -1 if
 	// there is none. A dependency without a change is replaced by its own dependencies.
 	latest := make([]int, len(nodes))
@@ -37,7 +40,7 @@ func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 			if nodes[before].Turn == nil && nodes[before].Items[0].Change.Action == resource.NoOp {
 				before = look(before)
 			}
-			if before >= 0 && (latest[i] < 0 || phase(before) > phase(latest[i])) {
+			if before >= 0 && (latest[i] < 0 || phases[before] > phases[latest[i]]) {
 				latest[i] = before
 			}
 		}
@@ -57,7 +60,7 @@ func keepsPhases(tb testing.TB, d *Delta, nodes []Node) {
 			continue
 		}
 		excepted := model.IsLeaving(d.Leaving, step(before).Host) && step(i).Resource.ID().Kind() == resource.KindEtcdKeys || addressComes && order.LeadsToEndpoint(step(i))
-		if phase(before) > phase(i) && !excepted {
+		if phases[before] > phases[i] && !excepted {
 			tb.Errorf("%s (%s) waits for %s (%s)", step(i).ID(), g.PhaseOf(step(i)).Title, step(before).ID(), g.PhaseOf(step(before)).Title)
 		}
 	}
