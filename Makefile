@@ -91,10 +91,11 @@ PROGRAMS := $(CURDIR)/bin/programs
 .PHONY: test
 test: build ## run unit and integration tests, and the main path of every command on lab machines (45 minutes)
 	@# If the components can't be built here, the tests that need them are skipped.
+	@# With a higher GOGC, the compiler and the tests spend less time on garbage collection.
 	if . .ci/go-toolchain && bin/lab components -programs '$(PROGRAMS)'; then \
 		export KINSTALL_ETCD='$(PROGRAMS)/etcd' KINSTALL_KUBE_APISERVER='$(PROGRAMS)/kube-apiserver' KINSTALL_COREDNS='$(PROGRAMS)/coredns'; \
 	fi; \
-	$(TEST) -timeout 30m -skip 'WithAPIServer$$' $$(go list ./... | grep -v '/e2e$$') | $(REPORT)
+	export GOGC=400 GOMEMLIMIT=6GiB; $(TEST) -timeout 30m -skip 'WithAPIServer$$' $$(go list ./... | grep -v '/e2e$$') | $(REPORT)
 	export KINSTALL_TESTS=addons; $(TEST) -timeout 60m -count 1 -run 'WithAPIServer$$' ./provision | $(REPORT)
 	@# The end-to-end tests measure durations, so they run alone.
 	$(TEST) -timeout 60m -count 1 ./e2e | $(REPORT) -v
