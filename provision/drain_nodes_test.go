@@ -185,25 +185,29 @@ func TestDrainIsAborted(t *testing.T) {
 func TestSkippedNodeIsUncordoned(t *testing.T) {
 	f, s, delta := fleetToDrain(t, "huashan", "hengshan", "songshan")
 	f.inventory.Rollout.Workers = inventory.Batch{Hosts: 2}
-	failed := make(chan struct{})
+	// hengshan fails during the drain of songshan. The drain ends only when hengshan is rolled back,
+	// because then the executor knows of the failure.
+	draining, rolledBack := make(chan struct{}), make(chan struct{})
+	failed := false
 	checks := &fakeChecks{}
 	checks.works = func(r plan.Rollout, _ check.Processes) error {
 		if r.Evacuate != "hengshan" {
 			return nil
 		}
-		select {
-		case <-failed:
-			return nil // the health check after the rollback passes
-		default:
-			close(failed)
-			return errors.New("no answer")
+		if failed {
+			close(rolledBack)
+			return nil
 		}
+		<-draining
+		failed = true
+		return errors.New("no answer")
 	}
 	e := f.executor()
 	e.checks = checks
 	e.nodes = &fakeNodes{checks: checks, drains: func(_ context.Context, node string) error {
 		if node == "songshan" {
-			<-failed
+			close(draining)
+			<-rolledBack
 		}
 		return nil
 	}}
