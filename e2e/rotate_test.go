@@ -8,6 +8,43 @@ import (
 	"time"
 )
 
+// noMirrorPods is an admission policy that rejects the mirror pods of static pods.
+const noMirrorPods = `
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: no-mirror-pods}
+spec:
+  matchConstraints:
+    resourceRules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [pods]}]
+  validations: [{expression: "!request.userInfo.username.startsWith('system:node:')"}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: no-mirror-pods}
+spec: {policyName: no-mirror-pods, validationActions: [Deny]}
+`
+
+// rotateWithoutMirrorPods rotates the service account key, and checks that CoreDNS gets new pods.
+// For up to a minute after an API server restarts, its mirror pod can be missing or have no status.
+// An admission policy makes that state last for the whole rotation.
+func rotateWithoutMirrorPods(t *testing.T, w *world) {
+	t.Helper()
+	pods := func(label string) string {
+		return w.mustKubectl(t, "-n", "kube-system", "get", "pods", "-l", label, "-o", "name")
+	}
+	old := pods("k8s-app=kube-dns")
+	w.create(t, noMirrorPods)
+	r := w.mustRun(t, "rotate", "-yes", w.inventory, "service-account")
+	if found := pods("component=kube-apiserver"); found != "" {
+		t.Fatalf("the policy did not reject %s", found)
+	}
+	if !strings.Contains(r.stdout, "Deployment kube-system/coredns") {
+		t.Fatalf("CoreDNS keeps tokens that the old key signed: %s", r)
+	}
+	w.mustKubectl(t, append([]string{"-n", "kube-system", "wait", "--for=delete", "--timeout=60s"}, strings.Fields(old)...)...)
+	w.mustKubectl(t, "delete", "validatingadmissionpolicybinding,validatingadmissionpolicy", "no-mirror-pods")
+}
+
 // TestRotate rotates each CA and the service account key while clients send ten requests per
 // second. It also kills kinstall during the rotations.
 func TestRotate(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"filippo.io/age"
 	"github.com/google/go-cmp/cmp"
@@ -138,7 +137,7 @@ func TestTeam(t *testing.T) {
 	w.mustRun(t, "backup", "-clear", "-out", "first.backup", w.inventory)
 	colleague := w.checkout(t, "inventory.hcl", "inventory.lock.hcl", "pki")
 	outdated := w.checkout(t, "inventory.hcl", "inventory.lock.hcl", "pki")
-	t.Logf("rotated in %s", w.mustRun(t, "rotate", "-yes", w.inventory, "service-account").elapsed.Round(time.Second))
+	rotateWithoutMirrorPods(t, w)
 	running := w.ssh(t, host, processes)
 
 	t.Run("an outdated pki", func(t *testing.T) {

@@ -88,22 +88,31 @@ func containsCertificates(text string, certificates []byte) bool {
 	return true
 }
 
-// BeforeAPIServers returns the pods that started before the latest start of any API server. Their
-// tokens may be signed with a key that no API server has any more.
+// StartedBefore returns the pods that may have received their token before the given time.
+func (c *Client) StartedBefore(ctx context.Context, t time.Time) (Outdated, error) {
+	return c.outdated(ctx, func(string) time.Time { return t })
+}
+
+// BeforeAPIServers returns the pods that started before the latest start of any API server,
+// according to the mirror pods of the API servers.
+//
+// Deprecated: A mirror pod can be missing or outdated. Read the start times on the hosts, and call
+// [Client.StartedBefore].
 func (c *Client) BeforeAPIServers(ctx context.Context) (Outdated, error) {
 	list, err := c.pods.Pods(metav1.NamespaceSystem).List(ctx, metav1.ListOptions{LabelSelector: "component=kube-apiserver"})
 	if err != nil {
 		return Outdated{}, fmt.Errorf("API servers: %w", err)
 	}
-	var last time.Time
+	var starts []time.Time
 	for _, pod := range list.Items {
-		for _, s := range pod.Status.ContainerStatuses {
-			if s.State.Running != nil && s.State.Running.StartedAt.After(last) {
-				last = s.State.Running.StartedAt.Time
-			}
+		if s := pod.Status.ContainerStatuses; len(s) > 0 && s[0].State.Running != nil {
+			starts = append(starts, s[0].State.Running.StartedAt.Time)
 		}
 	}
-	return c.outdated(ctx, func(string) time.Time { return last })
+	if len(starts) == 0 || len(starts) < len(list.Items) {
+		return Outdated{}, errors.New("API servers: a mirror pod is missing or has no start time")
+	}
+	return c.StartedBefore(ctx, slices.MaxFunc(starts, time.Time.Compare))
 }
 
 func (c *Client) outdated(ctx context.Context, since func(namespace string) time.Time) (Outdated, error) {
@@ -116,7 +125,7 @@ func (c *Client) outdated(ctx context.Context, since func(namespace string) time
 	for i := range list.Items {
 		pod := &list.Items[i]
 		ended := pod.DeletionTimestamp != nil || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
-		if ended || !hasToken(pod) || pod.Status.StartTime == nil || !pod.Status.StartTime.Time.Before(since(pod.Namespace)) {
+		if ended || !hasToken(pod) || !mayHaveStartedBy(pod, since(pod.Namespace)) {
 			continue
 		}
 		var workload *Workload
@@ -140,6 +149,16 @@ func (c *Client) outdated(ctx context.Context, since func(namespace string) time
 		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Kind, b.Kind), strings.Compare(a.Name, b.Name))
 	})
 	return found, nil
+}
+
+// mayHaveStartedBy reports whether a kubelet may have mounted the pod's volumes by the given time.
+// The API's timestamps are whole seconds, so the same second counts. A scheduled pod without a start
+// time counts from its creation, because the kubelet reports the status later than it starts the pod.
+func mayHaveStartedBy(pod *corev1.Pod, t time.Time) bool {
+	if pod.Status.StartTime != nil {
+		return !pod.Status.StartTime.After(t)
+	}
+	return pod.Spec.NodeName != "" && !pod.CreationTimestamp.After(t)
 }
 
 func hasToken(pod *corev1.Pod) bool {

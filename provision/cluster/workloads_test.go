@@ -21,8 +21,9 @@ import (
 type workloadServer struct {
 	mu      sync.Mutex
 	pods    []corev1.Pod
-	told    string // content of ca.crt in the root CA ConfigMap
-	asked   int    // number of requests for the ConfigMap
+	mirrors []corev1.Pod // of the API servers
+	told    string       // content of ca.crt in the root CA ConfigMap
+	asked   int          // number of requests for the ConfigMap
 	web     appsv1.Deployment
 	patched string
 }
@@ -41,6 +42,8 @@ func (s *workloadServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: rootConfigMap, CreationTimestamp: metav1.NewTime(at(1)), ManagedFields: []metav1.ManagedFieldsEntry{{Time: &changed}}},
 			Data:       map[string]string{"ca.crt": s.told},
 		}}})
+	case path == "/api/v1/namespaces/kube-system/pods":
+		respond(w, http.StatusOK, corev1.PodList{TypeMeta: metav1.TypeMeta{Kind: "PodList", APIVersion: "v1"}, Items: s.mirrors})
 	case path == "/api/v1/pods":
 		respond(w, http.StatusOK, corev1.PodList{TypeMeta: metav1.TypeMeta{Kind: "PodList", APIVersion: "v1"}, Items: s.pods})
 	case strings.HasSuffix(path, "/replicasets/web-1"):
@@ -76,7 +79,7 @@ func controller(version, kind, name string) []metav1.OwnerReference {
 
 func tokenPod(name string, started int, owner []metav1.OwnerReference, edit func(*corev1.Pod)) corev1.Pod {
 	start := metav1.NewTime(at(started))
-	p := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, OwnerReferences: owner}, Status: corev1.PodStatus{Phase: corev1.PodRunning, StartTime: &start}}
+	p := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, CreationTimestamp: start, OwnerReferences: owner}, Status: corev1.PodStatus{Phase: corev1.PodRunning, StartTime: &start}}
 	p.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{
 		Sources: []corev1.VolumeProjection{{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{}}},
 	}}}}
@@ -96,6 +99,10 @@ func TestOutdatedPods(t *testing.T) {
 		tokenPod("import-x", 10, job, nil),
 		tokenPod("bare", 10, nil, nil),
 		tokenPod("young", 31, nil, nil),
+		tokenPod("same-second", 30, nil, nil),
+		// A kubelet mounts the token even if it can't update the pod's status.
+		tokenPod("without-a-status", 10, nil, func(p *corev1.Pod) { p.Spec.NodeName, p.Status = "a", corev1.PodStatus{} }),
+		tokenPod("unscheduled", 10, nil, func(p *corev1.Pod) { p.Status = corev1.PodStatus{} }),
 		tokenPod("without-a-token", 10, nil, func(p *corev1.Pod) { p.Spec.Volumes = nil }),
 		tokenPod("ended", 10, nil, func(p *corev1.Pod) { p.Status.Phase = corev1.PodSucceeded }),
 	}}
@@ -111,7 +118,7 @@ func TestOutdatedPods(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := Outdated{Workloads: []Workload{{"Deployment", "shop", "web"}}, Pods: []string{"shop/bare", "shop/db-0", "shop/import-x"}}
+	want := Outdated{Workloads: []Workload{{"Deployment", "shop", "web"}}, Pods: []string{"shop/bare", "shop/db-0", "shop/import-x", "shop/same-second", "shop/without-a-status"}}
 	if diff := cmp.Diff(want, found); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
@@ -125,5 +132,29 @@ func TestOutdatedPods(t *testing.T) {
 	}
 	if diff := cmp.Diff([]string{"Deployment shop/web has new pods"}, told); diff != "" {
 		t.Errorf("told (-want +got):\n%s", diff)
+	}
+}
+
+func TestBeforeAPIServers(t *testing.T) {
+	running := func(minute int) corev1.Pod {
+		state := corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: metav1.NewTime(at(minute))}}
+		return corev1.Pod{Status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{State: state}}}}
+	}
+	for _, tt := range []struct {
+		name    string
+		mirrors []corev1.Pod
+		want    []string // nil for an error
+	}{
+		{"all mirror pods run", []corev1.Pod{running(30), running(5)}, []string{"shop/old"}},
+		{"a mirror pod has no status", []corev1.Pod{running(5), {}}, nil},
+		{"no mirror pod", nil, nil},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			ca, s := newTestCA(t), &workloadServer{mirrors: tt.mirrors, pods: []corev1.Pod{tokenPod("old", 10, nil, nil), tokenPod("young", 31, nil, nil)}}
+			found, err := newClient(t, ca, serve(t, ca, s, "kubernetes.default.svc")).BeforeAPIServers(testContext(t))
+			if (err != nil) != (tt.want == nil) || !cmp.Equal(tt.want, found.Pods) {
+				t.Errorf("got %v and error %v, want %v", found.Pods, err, tt.want)
+			}
+		})
 	}
 }

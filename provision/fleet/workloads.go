@@ -2,9 +2,11 @@ package fleet
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
@@ -32,7 +34,12 @@ func (f *Fleet) Outdated(ctx context.Context, ca string, next resource.Stage) (c
 	}
 	defer client.Close()
 	if ofTokens {
-		return client.BeforeAPIServers(ctx)
+		// Until the last API server restarted, it signed tokens with the old key.
+		started, err := f.lastAPIServerStart(ctx)
+		if err != nil {
+			return cluster.Outdated{}, err
+		}
+		return client.StartedBefore(ctx, started)
 	}
 	certificates, err := f.Authorities.Bytes(ca, resource.PartBundle)
 	if err != nil {
@@ -41,6 +48,34 @@ func (f *Fleet) Outdated(ctx context.Context, ca string, next resource.Stage) (c
 	ctx, cancel := f.WithTimeout(ctx, publishCATimeout)
 	defer cancel()
 	return client.BeforeAuthority(ctx, certificates)
+}
+
+// lastAPIServerStart returns the latest start time of any API server. It queries the hosts, because
+// a mirror pod can be missing or outdated for a minute after a restart.
+func (f *Fleet) lastAPIServerStart(ctx context.Context) (time.Time, error) {
+	var last time.Time
+	for _, host := range f.HostsWith(inventory.RoleMaster) {
+		m, err := f.Connect(ctx, host)
+		if err != nil {
+			return time.Time{}, err
+		}
+		query := resource.Process{Host: host, Pod: "kube-apiserver"}.Query()
+		facts, _, err := m.Ask(ctx, []fact.Query{query})
+		if err != nil {
+			return time.Time{}, err
+		}
+		pod, err := facts.Pod(query.Name)
+		if err != nil {
+			return time.Time{}, fmt.Errorf("%s: %w", host, err)
+		}
+		if !pod.Running {
+			return time.Time{}, fmt.Errorf("%s: kube-apiserver is not running, so kinstall can't tell which pods have old tokens; run `kinstall status` to find the cause", host)
+		}
+		if pod.StartedTime.After(last) {
+			last = pod.StartedTime
+		}
+	}
+	return last, nil
 }
 
 // Restart restarts workloads and waits until their pods are replaced.
