@@ -10,6 +10,22 @@ import (
 	"github.com/kinstall/kinstall/e2e/components"
 )
 
+// freezeEndpoints makes the API server reject every change to the endpoints of the Service "frozen".
+const freezeEndpoints = `apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: frozen}
+spec:
+  matchConstraints:
+    objectSelector: {matchLabels: {kubernetes.io/service-name: frozen}}
+    resourceRules: [{apiGroups: [discovery.k8s.io], apiVersions: [v1], operations: [UPDATE], resources: [endpointslices]}]
+  validations: [{expression: "false"}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: frozen}
+spec: {policyName: frozen, validationActions: [Deny]}
+`
+
 // TestAvailabilityHints makes maintenance stop for a workload, and follows each hint to the end of the run.
 func TestAvailabilityHints(t *testing.T) {
 	partOf(t, "availability")
@@ -92,6 +108,30 @@ func TestAvailabilityHints(t *testing.T) {
 			said := says(t, 1, reboot, `pod default/lost-\S+ on kunlun is not ready: \w*ImagePull`, "Service default/lost still has no ready endpoint")
 			says(t, 0, reboot+hint(said), "already rebooted")
 		})
+	})
+	t.Run("a drained node's pod that can't start elsewhere", func(t *testing.T) {
+		const image, role = "gone.example/app:2", `roles    = ["worker"]`
+		const drained = role + "\n" + `state = each.key == "huashan" ? "drained" : "active"`
+		w.ssh(t, "huashan", "ctr -n k8s.io images tag "+components.Admit+" "+image)
+		onHuashan(t, strings.Replace(webServers("Deployment", "moved", "moved", "", ""), components.Admit, image, 1), func() {
+			w.edit(t, role, drained)
+			defer func() { w.edit(t, drained, role); w.apply(t) }()
+			says(t, 1, "apply -yes", `pod default/moved-\S+ on kunlun is not ready: \w*ImagePull`, "repair the application")
+			w.ssh(t, "kunlun", "ctr -n k8s.io images tag "+components.Admit+" "+image)
+			says(t, 0, "apply -yes")
+			w.awaitWorkloads(t, "default", "deployment/moved")
+		})
+	})
+	t.Run("a pod that does not leave its Service", func(t *testing.T) {
+		w.create(t, webServers("DaemonSet", "frozen", "frozen", "", ""))
+		w.awaitWorkloads(t, "default", "daemonset/frozen")
+		w.mustKubectl(t, "wait", "endpointslices", "-l", "kubernetes.io/service-name=frozen", "--for=jsonpath={.endpoints[0].conditions.ready}=true")
+		w.mustKubectl(t, "wait", "endpointslices", "-l", "kubernetes.io/service-name=frozen", "--for=jsonpath={.endpoints[1].conditions.ready}=true")
+		w.create(t, freezeEndpoints)
+		defer w.mustKubectl(t, "delete", "--request-timeout=1m", "validatingadmissionpolicybinding,validatingadmissionpolicy,daemonset,service", "frozen")
+		said := says(t, 1, reboot, `the pods on huashan did not leave their Services: .*Service default/frozen still has the endpoint frozen-`)
+		w.ssh(t, "huashan", "systemctl is-active kubelet")
+		says(t, 0, reboot+hint(said))
 	})
 	t.Run("an outage that was not announced stops the run", func(t *testing.T) {
 		onHuashan(t, webServers("Deployment", "web", "web", "replicas: 2", ""), func() {
