@@ -12,11 +12,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/hashicorp/hcl/v2"
 	"sigs.k8s.io/kustomize/api/konfig"
 	"sigs.k8s.io/kustomize/api/krusty"
 	"sigs.k8s.io/kustomize/kyaml/filesys"
+	"sigs.k8s.io/kustomize/kyaml/openapi"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -217,8 +219,14 @@ func isKustomization(dir string) bool {
 	})
 }
 
+// schemaMutex guards kustomize's global schema, which the field `openapi` of a kustomization replaces.
+var schemaMutex sync.Mutex
+
 // kustomize builds a directory like `kubectl kustomize`, and also returns the files that it read.
 func kustomize(from filesys.FileSystem, dir string) (manifest []byte, files []string, err error) {
+	schemaMutex.Lock()
+	defer schemaMutex.Unlock()
+	openapi.ResetOpenAPI()
 	disk := &recordingDisk{FileSystem: from}
 	options := krusty.MakeDefaultOptions()
 	// This option sorts webhooks last, unless the kustomization sets its own order.
