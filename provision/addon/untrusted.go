@@ -1,9 +1,11 @@
 package addon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 
 	"sigs.k8s.io/kustomize/kyaml/filesys"
@@ -49,6 +51,13 @@ type checkoutDisk struct {
 	filesys.FileSystem
 	from    Checkout
 	refused error
+}
+
+// RemoveAll is called after an attempt to clone a repository. If its URL also serves a web page,
+// kustomize would only report that page as invalid YAML.
+func (d *checkoutDisk) RemoveAll(string) error {
+	d.refused = cmp.Or[error](d.refused, &exec.Error{Name: "git", Err: exec.ErrNotFound})
+	return nil
 }
 
 func (d *checkoutDisk) ReadFile(path string) ([]byte, error) {

@@ -95,8 +95,9 @@ func (s *side) readManifest(ctx context.Context, a *inventory.Addon, path string
 		err := s.walk(paths[i], func(file string) error {
 			content, err := s.read(file)
 			s.remote[a.Name] = resource.SHA256(append(content, s.remote[a.Name]...))
+			dir, _ := s.resolve(filepath.Dir(file)) // kustomize starts from the target of a link
 			for _, name := range upward.FindAllString(string(content), -1) {
-				if next, err := s.resolve(filepath.Join(filepath.Dir(file), name)); err == nil && !slices.Contains(paths, next) && strings.Contains(filepath.Base(file), "ustomization") {
+				if next, err := s.resolve(filepath.Join(dir, name)); err == nil && !slices.Contains(paths, next) && strings.Contains(filepath.Base(file), "ustomization") {
 					paths = append(paths, next)
 				}
 			}

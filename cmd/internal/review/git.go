@@ -11,14 +11,21 @@ import (
 	"strings"
 )
 
+var errAmbiguous = errors.New("the revision is ambiguous")
+
 // git runs a command that only reads objects. `git archive` and `git checkout` would run filters.
 func git(ctx context.Context, dir, input string, args ...string) ([]byte, error) {
 	command := exec.CommandContext(ctx, "git", args...)
 	command.Dir, command.Stdin = dir, strings.NewReader(input)
-	command.Env = append(os.Environ(), "GIT_ALLOW_PROTOCOL=") // a partial clone would fetch what it lacks
+	command.Env = append(os.Environ(), "LC_ALL=C", "GIT_ALLOW_PROTOCOL=") // a partial clone would fetch what it lacks
+	var stderr strings.Builder
+	command.Stderr = &stderr
 	out, err := command.Output()
-	if failed, ok := errors.AsType[*exec.ExitError](err); ok {
-		err = errors.New(strings.TrimPrefix(strings.TrimSpace(string(failed.Stderr)), "fatal: "))
+	switch said := strings.TrimSpace(stderr.String()); {
+	case strings.Contains(said, " is ambiguous"): // git only warns, and prefers a local branch called origin/main
+		err = errAmbiguous
+	case err != nil && said != "":
+		err = errors.New(strings.TrimPrefix(said, "fatal: "))
 	}
 	return out, err
 }

@@ -102,9 +102,14 @@ func (r *Request) locate(ctx context.Context, dir string) error {
 		name = c.name(name)
 	}
 	// A revision wins, because a branch could add a file that is called origin/main.
-	if _, err := git(ctx, c.root, "", "rev-parse", "--verify", "--end-of-options", revision+"^{tree}"); err != nil || !filepath.IsLocal(name) {
+	if _, err = git(ctx, c.root, "", "rev-parse", "--verify", "--end-of-options", revision+"^{tree}"); errors.Is(err, errAmbiguous) {
+		return exit.Usage("use its full name, such as refs/remotes/origin/main", "kinstall diff: %s: %v", revision, err)
+	} else if err == nil && !filepath.IsLocal(name) {
+		err = errors.New("the path is outside the repository")
+	}
+	if err != nil {
 		if _, missing := os.Lstat(r.Old); missing != nil {
-			return exit.Usage("check the name. In a shallow clone, fetch the revision first", "kinstall diff: %s is neither a file nor a git revision", r.Old)
+			return exit.Usage("check the name. In a shallow clone, fetch the revision first", "kinstall diff: %s is neither a file nor a git revision: %v", r.Old, err)
 		}
 		return nil
 	}

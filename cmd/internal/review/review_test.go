@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -31,6 +32,8 @@ object() { printf -- '---\n{apiVersion: v1, kind: %s, metadata: {name: %s, names
 chart() { mkdir -p c/templates; printf 'apiVersion: v2\nname: c\nversion: 1.0.0\n' >c/Chart.yaml; add 'addon "c" { chart = "c" }'; }
 manifest() { add "addon \"m\" { manifests = [\"$1\"] }"; }
 kustomization() { mkdir -p k; echo "$1" >k/kustomization.yaml; manifest k; }
+commit() { git -c user.name=test -c user.email=test@example.com commit -qm old; }
+copies() { seq -f "100644 $(head -c "$2" /dev/zero | git hash-object -w --stdin)	z%06g" "$1" | git update-index --index-info; commit; }
 encrypted() { object Secret s "stringData: {a: 'ENC[AES256_GCM,data:$1,type:str]'}, sops: {mac: x}"; }
 `
 
@@ -40,7 +43,7 @@ func repository(t testing.TB, committed, changed string) Request {
 	dir := t.TempDir()
 	shell := exec.Command("sh", "-ec", helpers+`mkdir outside repo; object ConfigMap canary >outside/m.yaml; echo 'resources: [m.yaml]' >outside/kustomization.yaml
 cd repo; printf %s "$0" >inventory.hcl; git init -q; cp ../outside/m.yaml .git
-`+committed+"\ngit add -A; git -c user.name=test -c user.email=test@example.com commit -qm old\n"+changed, base)
+`+committed+"\ngit add -A; commit\n"+changed, base)
 	shell.Dir, shell.Env = dir, append(os.Environ(), "GIT_CONFIG_GLOBAL=/dev/null")
 	if out, err := shell.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
@@ -67,6 +70,9 @@ func output(t testing.TB, r Request) string {
 func TestCompare(t *testing.T) {
 	const random = `chart; object Secret s 'stringData: {a: x{{ randAlpha 9 }} }' >c/templates/s.yaml`
 	const remote = `add 'addon "r" {\nrepository = "https://127.0.0.1:1"\nchart = "r"\nversion = "1.0.0"\n}'`
+	// Without the built-in schema, a patch replaces the list of containers.
+	const schema = `kustomization '{resources: [a.yaml], patches: [{path: b.yaml}], openapi: {path: s.json}}'; echo '{"definitions": {}}' >k/s.json
+for name in a b; do object Pod p "spec: {containers: [{name: $name, image: i}]}" >k/$name.yaml; done`
 	const keyFile = `add 'encryption {\nkey = "one"\nkey_file = "key"\n}'`
 	for name, c := range map[string]struct{ committed, changed, want string }{
 		"nothing":                  {"", "", "No changes."},
@@ -80,6 +86,11 @@ func TestCompare(t *testing.T) {
 		"its upgrade":              {random, "sed -i s/1.0.0/1.0.1/ c/Chart.yaml", "[secrets-regenerated]"},
 		"any file of a chart":      {random, "touch c/README", "~ release default/c"},
 		"beside a git base":        {"mkdir b; touch b/a.yaml; kustomization 'resources: [\"https://127.0.0.1:1/a/b.git\", ../b]'", "echo >b/a.yaml", "need a download: m"},
+		"behind a link":            {"mkdir -p x/k x/b; ln -s x/k k; touch x/b/a.yaml; kustomization 'resources: [\"https://127.0.0.1:1/a/b.git\", ../b]'", "echo >x/b/a.yaml", "need a download: m"},
+		"a removed schema":         {schema, "sed -i 's/, openapi: {path: s.json}//' k/kustomization.yaml", "~ object v1/Pod/default/p"},
+		"an ambiguous revision":    {"", "git update-ref refs/tags/HEAD HEAD", "the revision is ambiguous"},
+		"too many files":           {"", "copies 100001 1", "more than 100000 files"},
+		"too many bytes":           {"", "copies 301 1048576", "or 300 MiB"},
 		"a newly encrypted object": {"manifest s.yaml; object Secret s >s.yaml", "encrypted a | sed \"s/Secret/'ENC[AES256_GCM,type:str]'/\" >s.yaml", "The effect of the changes is unknown."},
 		"a drain":                  {"sed -i '/^host/a state = \"cordoned\"' inventory.hcl", "sed -i s/cordoned/drained/ inventory.hcl", "its pods would be evicted"},
 		"an architecture":          {"", "sed -i '/^host/a architecture = \"arm64\"' inventory.hcl", "must be fixed"},
@@ -124,12 +135,16 @@ func TestDownloadNeedsTheFlag(t *testing.T) {
 			fmt.Fprintln(w, "{apiVersion: v1, kind: ConfigMap, metadata: {name: downloaded}}")
 			return
 		}
+		if r.URL.Path == "/org/page.git" {
+			fmt.Fprintln(w, "<html>\n<title>org/page: a: b</title>")
+			return
+		}
 		if http.NotFound(w, r); strings.HasPrefix(r.UserAgent(), "git") {
 			t.Error("git was started")
 		}
 	}))
 	defer server.Close()
-	for path, want := range map[string]string{"/m.yaml": "/downloaded", "/org/repo.git//base": "need a download"} {
+	for path, want := range map[string]string{"/m.yaml": "/downloaded", "/org/repo.git//base": "need a download", "/org/page.git": "need a download"} {
 		r, before := repository(t, "", "kustomization 'resources: [\""+server.URL+path+"\"]'"), requests.Load()
 		if got := output(t, r); requests.Load() > before || !strings.Contains(got, "need a download") {
 			t.Errorf("%s, after %d requests: %s", path, requests.Load(), got)
@@ -138,6 +153,38 @@ func TestDownloadNeedsTheFlag(t *testing.T) {
 		if got := output(t, r); !strings.Contains(got, want) {
 			t.Errorf("%s: %s", path, got)
 		}
+	}
+}
+
+func TestDownloadSendsNoLogin(t *testing.T) {
+	var requests atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if requests.Add(1); r.Header.Get("Authorization") != "" {
+			t.Errorf("%s got a login", r.URL)
+		}
+		w.Header().Set("WWW-Authenticate", `Basic realm="test"`)
+		w.WriteHeader(http.StatusUnauthorized)
+	}))
+	defer server.Close()
+	r := repository(t, "", fmt.Sprintf(`echo '{"auths": {"%s": {"auth": "YTpi"}}}' >config.json
+add 'addon "r" {\nrepository = "oci://%[1]s/charts"\nchart = "r"\nversion = "1.0.0"\n}'`, server.Listener.Addr()))
+	t.Setenv("DOCKER_CONFIG", filepath.Dir(r.New))
+	t.Setenv("HELM_REGISTRY_CONFIG", filepath.Join(filepath.Dir(r.New), "config.json"))
+	r.Download = true
+	if got := output(t, r); requests.Load() < 2 { // the first request only gets the challenge
+		t.Errorf("%d requests: %s", requests.Load(), got)
+	}
+}
+
+func TestLimits(t *testing.T) {
+	endless := func() error { <-t.Context().Done(); return nil }
+	if err := limited(t.Context(), time.Millisecond, endless); !strings.Contains(fmt.Sprint(err), "takes longer than") {
+		t.Errorf("got %v", err)
+	}
+	t.Cleanup(runtime.GC)
+	defer runtime.KeepAlive(make([]byte, maxMemory))
+	if err := limited(t.Context(), time.Minute, endless); !strings.Contains(fmt.Sprint(err), "GiB of memory") {
+		t.Errorf("got %v", err)
 	}
 }
 
