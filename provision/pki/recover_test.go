@@ -3,10 +3,12 @@ package pki
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -153,5 +155,46 @@ func TestRecoverRefuses(t *testing.T) {
 func TestPlaintextKeysInACloneAreRefused(t *testing.T) {
 	if _, err := Open(cloneOf(t, filled(t, "etcd")), withPassphrase()); err == nil {
 		t.Error("a key that others can read was accepted")
+	}
+}
+
+// Each error about a damaged file advises `kinstall recover`, which must then bring back the same keys.
+func TestRecoverRepairsEachDamagedFile(t *testing.T) {
+	current := filled(t, "etcd", "service-account")
+	s := open(t, current)
+	rotateOnce(t, s, all[3])
+	if err := s.CreateEncryptionKey("one", nil); err != nil {
+		t.Fatal(err)
+	}
+	record, files := copyOf(t, current, keyset.Record{})
+	for _, options := range []Options{{}, withPassphrase()} {
+		for _, file := range []string{"etcd-ca.crt", "etcd-ca.key", "service-account.pub", "service-account.key", nextKeyPath("service-account.key"), "encryption-one.key"} {
+			for _, size := range []int64{0, 41} {
+				t.Run(fmt.Sprintf("%s has %d bytes, encryption %t", file, size, options.Encryption != nil), func(t *testing.T) {
+					dir := filepath.Join(t.TempDir(), "pki")
+					mustRecover(t, dir, options, record, files, "encryption-one", "etcd", "service-account")
+					if err := os.Truncate(filepath.Join(dir, file), size); err != nil {
+						t.Fatal(err)
+					}
+					damaged, err := Open(dir, options)
+					if err == nil { // only a rotation needs the next key
+						err = damaged.Advance(all[3])
+					}
+					if e, ok := errors.AsType[*FileError](err); !ok || !strings.Contains(e.Hint(), "kinstall recover") {
+						t.Fatalf("no hint in %v", err)
+					}
+					if _, err := Recover(dir, options, record, files); err != nil {
+						t.Fatal(err)
+					}
+					recovered, err := Open(dir, options)
+					if err != nil {
+						t.Fatal(err)
+					}
+					if diff := cmp.Diff(s.Keys(), recovered.Keys()); diff != "" {
+						t.Errorf("keys (-current +recovered):\n%s", diff)
+					}
+				})
+			}
+		}
 	}
 }

@@ -69,6 +69,9 @@ func (s *Store) readStorageKey(path string) (*storageKey, error) {
 	if key.secret, err = resource.ParseStorageSecret(key.text); err != nil {
 		return nil, &FileError{Path: path, Err: fmt.Errorf("line 1 %w", err), hint: recoverHint}
 	}
+	if len(key.secret) == 0 {
+		return nil, &FileError{Path: path, Err: errors.New("is empty"), hint: recoverHint}
+	}
 	return key, nil
 }
 
