@@ -178,9 +178,10 @@ func (m *migration) losses() (all []model.Disruption) {
 	return all
 }
 
-// ownOutages announces the chart's new Deployments with one replica and their Services, which the
-// forecast can't see yet. A drain would otherwise refuse to evict them.
+// ownOutages announces the chart's Deployments with one replica that is not ready yet, and their
+// Services. The forecast ignores them, so a drain would refuse to evict them.
 func (m *migration) ownOutages() (effects []workload.Effect) {
+	placement, _ := m.Observed.Cluster.Placement()
 	for _, o := range m.found.Objects {
 		var deployment struct {
 			Spec struct {
@@ -188,11 +189,15 @@ func (m *migration) ownOutages() (effects []workload.Effect) {
 				Template struct{ Metadata struct{ Labels labels.Set } }
 			}
 		}
-		if o.Kind != "Deployment" || o.Found == nil || o.Found.Exists || json.Unmarshal(o.Manifest, &deployment) != nil || deployment.Spec.Replicas > 1 {
+		if o.Kind != "Deployment" || o.Found == nil || json.Unmarshal(o.Manifest, &deployment) != nil || deployment.Spec.Replicas > 1 {
+			continue
+		}
+		name := o.Kind + " " + o.Namespace + "/" + o.Name
+		if slices.ContainsFunc(placement.Pods, func(p fact.PlacedPod) bool { return p.Workload == name && p.Ready }) {
 			continue
 		}
 		add := func(code, service string) {
-			e := workload.Effect{Code: code, Service: service, Workload: o.Kind + " " + o.Namespace + "/" + o.Name, Node: m.pending[0], Outage: true}
+			e := workload.Effect{Code: code, Service: service, Workload: name, Node: m.pending[0], Outage: true}
 			e.Summary = e.Subject() + " is down while it moves to another node: 1 replica"
 			effects = append(effects, e)
 		}

@@ -135,16 +135,20 @@ func TestMigrationRefusesOtherChanges(t *testing.T) {
 }
 
 func TestMigrationAnnouncesItsOperator(t *testing.T) {
-	for replicas, want := range map[string]int{"1": 1, "2": 0} {
+	for _, c := range []struct {
+		replicas string
+		resumed  bool // the Deployment exists, but its pod is not ready
+		want     int
+	}{{"1", false, 1}, {"1", true, 1}, {"2", false, 0}} {
 		d := plantest.SettingCase{After: plantest.ToCilium, Observe: func(o plan.Observed) {
 			ciliumChart(nil)(o)
 			release, _ := o.Cluster.Release("kube-system/net")
 			release.Objects = append(release.Objects, fact.ReleaseObject{APIVersion: "apps/v1", Kind: "Deployment", Namespace: "kube-system", Name: "cilium-operator",
-				Manifest: []byte(`{"spec": {"replicas": ` + replicas + `}}`), Found: &fact.Object{}})
+				Manifest: []byte(`{"spec": {"replicas": ` + c.replicas + `}}`), Found: &fact.Object{Exists: c.resumed}})
 			o.Cluster.Put(fact.Key{Kind: fact.KindRelease, Name: "kube-system/net"}, release)
 		}}.Delta(t)
-		if len(d.Workloads) != want {
-			t.Errorf("with %s replicas: %v", replicas, d.Workloads)
+		if len(d.Workloads) != c.want {
+			t.Errorf("%+v: %v", c, d.Workloads)
 		}
 	}
 }
