@@ -55,13 +55,15 @@ func (e *UnusableError) Error() string {
 }
 
 // Hint returns the first hint among the problems.
-func (e *UnusableError) Hint() string {
+func (e *UnusableError) Hint() string { return e.explained().Hint }
+
+func (e *UnusableError) explained() plan.Unusable {
 	for _, u := range e.All {
 		if u.Hint != "" {
-			return u.Hint
+			return u
 		}
 	}
-	return ""
+	return plan.Unusable{}
 }
 
 // awaitAPIEndpoints waits until the Service "kubernetes" no longer lists the addresses of
@@ -110,7 +112,7 @@ func (e Cluster) waitUsable(ctx context.Context, g resource.Gate, report func(st
 	views := map[string]plan.Observation{}
 	var last error
 	began := time.Now()
-	hint, since := "", began
+	known, since := "", began
 	for {
 		err := e.tryUsable(ctx, g, views, time.Since(began) >= e.Fleet.Scaled(unusableTimeout))
 		if err == nil {
@@ -119,12 +121,13 @@ func (e Cluster) waitUsable(ctx context.Context, g resource.Gate, report func(st
 		last = latestCause(ctx, last, err, report)
 		cause, unusable, lost := "", (*UnusableError)(nil), (*fleet.LockLostError)(nil)
 		if errors.As(err, &unusable) {
-			cause = unusable.Hint()
+			u := unusable.explained() // its hint may vary with the evidence
+			cause = string(u.Step) + u.Code
 		}
-		if cause != hint {
-			hint, since = cause, time.Now()
+		if cause != known {
+			known, since = cause, time.Now()
 		}
-		if errors.As(err, &lost) || hint != "" && time.Since(since) >= e.Fleet.Scaled(unusableTimeout) {
+		if errors.As(err, &lost) || known != "" && time.Since(since) >= e.Fleet.Scaled(unusableTimeout) {
 			return err
 		}
 		select {
