@@ -31,6 +31,13 @@ func TestDistributionsPatching(t *testing.T) {
 				}
 			}
 		}},
+		{"an unreadable repository stops the run", func(t *testing.T) {
+			w.ssh(t, "taishan", `printf '[gone]\nbaseurl=file:///gone\nskip_if_unavailable=True\n' >/etc/yum.repos.d/gone.repo`)
+			defer w.ssh(t, "taishan", "rm /etc/yum.repos.d/gone.repo")
+			if r := w.run(t, "reboot", "-yes", "-upgrade-packages", "-if-required", w.inventory); r.code != 1 || !strings.Contains(r.String(), "gone") {
+				t.Error(r)
+			}
+		}},
 		{"a package that breaks sshd stops the reboot", func(t *testing.T) {
 			w.ssh(t, "taishan", offerRPMs+"offer gzip 99 '' 'echo NoSuchOption yes >>/etc/ssh/sshd_config'")
 			if r := w.run(t, "reboot", "-yes", "-upgrade-packages", w.inventory); r.code != 1 || !strings.Contains(r.String(), "sshd can't start") {

@@ -41,7 +41,7 @@ func DNFUpgradeScript(held []string) string {
 	}
 	return failUpgrade + fmt.Sprintf(`code=0
 umask 022
-dnf -y --setopt=exit_on_lock=True --refresh --nobest %s upgrade >"$kinstall_run.dnf" 2>&1 || code=$?
+dnf -y --setopt=exit_on_lock=True '--setopt=*.skip_if_unavailable=False' --refresh --nobest %s upgrade >"$kinstall_run.dnf" 2>&1 || code=$?
 said=$(cat "$kinstall_run.dnf")
 case $code in
 0) ;;
@@ -63,9 +63,11 @@ outdated=$(echo "$listed" | sed -n 's|/.*||p' | sort -u)
 ` + markHeld
 }
 
+// Outdated needs two commands, because only check-update applies the version locks.
 func (dnf) Outdated() string {
-	return `upgrades() { dnf -q "$@" repoquery --upgrades --qf '%{name}'; }
-outdated=$(upgrades --disableexcludes=all --disableplugin=versionlock) && allowed=$(upgrades) || exit
+	return `outdated=$(dnf -q --disableexcludes=all repoquery --upgrades --qf '%{name}') || exit
+listed=$(dnf -q check-update) || [ $? = 100 ] || exit
+allowed=$(echo "$listed" | sed -n 's/ .*//; s/\.[^.]*$//p')
 held=$(echo "$outdated" | grep -vxF -- "$allowed" || true)
 ` + markHeld
 }
