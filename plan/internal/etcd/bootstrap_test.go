@@ -138,3 +138,29 @@ func TestEtcdMemberMovesWhileWorkerIsDown(t *testing.T) {
 		}
 	})
 }
+
+// The hint for an installation that was interrupted before etcd had a quorum leads to a running cluster.
+func TestOtherMembersAfterInterruptedBootstrap(t *testing.T) {
+	plantest.Story(t, func(rt *rapid.T) {
+		d, w := plantest.Upgradable(36, 2), plantest.NewWorld(t, plantest.ModelCA())
+		r := plantest.NewSimRun(rt, w, w.Diff(rt, plantest.CompileWith(t, plantest.LoadDraft(t, d), w.CA)))
+		var first string
+		w.Started = func(host, name string, _ *plantest.SimProcess) {
+			if name == layout.EtcdService {
+				first, w.Started = host, nil
+				for other := range w.Hosts {
+					if other != host {
+						w.PowerCut(other)
+					}
+				}
+			}
+		}
+		r.Execute()
+		w.RestorePower()
+		d.Members = []string{first}
+		p := plantest.CompileWith(t, plantest.LoadDraft(t, d), w.CA)
+		plantest.WantOneProblem(t, p.Diff(w.Observe(p)), "its etcd was bootstrapped with the members")
+		w.MoveDataAside()
+		w.Converge(rt, p, "")
+	})
+}

@@ -159,6 +159,14 @@ func (w *World) wipe(host string) {
 	}
 }
 
+// MoveDataAside stops etcd on all hosts, and takes its data away. The member list is lost with it.
+func (w *World) MoveDataAside() {
+	for host := range w.Hosts {
+		w.wipe(host)
+	}
+	w.Etcd = simEtcd{}
+}
+
 // ChangesList reports whether a step changes etcd's member list.
 func ChangesList(r resource.Resource) bool {
 	switch r.(type) {
