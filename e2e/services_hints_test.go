@@ -133,6 +133,16 @@ func TestAvailabilityHints(t *testing.T) {
 		w.ssh(t, "huashan", "systemctl is-active kubelet")
 		says(t, 0, reboot+hint(said))
 	})
+	t.Run("a pod that sets nodeName, and is the only one with a port", func(t *testing.T) {
+		named := strings.NewReplacer("{name: a,", "{name: a, ports: [{name: admin, containerPort: 8080}],", "[{port: 8080}]", "[{name: http, port: 8080}, {name: admin, port: 81, targetPort: admin}]")
+		onHuashan(t, webServers("Deployment", "plain", "ports", "", "nodeName: kunlun")+named.Replace(webServers("Deployment", "named", "ports", "", "nodeName: huashan")), func() {
+			said := says(t, 0, reboot+" -accept-outage Deployment/default/plian", "did you mean Deployment/default/plain",
+				"Service default/ports:admin is down while huashan reboots: .* it sets nodeName", `Service default/ports:admin had no ready endpoint for \S+ s \(announced\)`)
+			if strings.Contains(said, "Service default/ports had") {
+				t.Error("the other port counts as down")
+			}
+		})
+	})
 	t.Run("an outage that was not announced stops the run", func(t *testing.T) {
 		onHuashan(t, webServers("Deployment", "web", "web", "replicas: 2", ""), func() {
 			var failure string

@@ -133,7 +133,7 @@ status: {capacity: {cpu: 4}, conditions: [{type: Ready, status: "True"}]}
 		Nodes: []fact.PlacementNode{{Name: "a", Labels: map[string]string{"disk": "ssd"}, Allocatable: fact.Amounts{"cpu": 4000}, Ready: true, Cordoned: true,
 			Taints: []corev1.Taint{{Key: corev1.TaintNodeNotReady, Effect: "NoSchedule"}}}}, // set by an admission plugin
 		Pods: []fact.PlacedPod{{
-			Workload: "Deployment default/web", Node: "a", Ready: true, Requests: fact.Amounts{"cpu": 500, "pods": 1000},
+			Workload: "Deployment default/web", Node: "a", Ready: true, NamesNode: true, Requests: fact.Amounts{"cpu": 500, "pods": 1000},
 			NodeSelector: map[string]string{"disk": "ssd"}, Apart: []string{"zone"}, Budget: &fact.Budget{Name: "web", Allowed: 1},
 			Volumes: []*corev1.NodeSelector{{NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "disk", Operator: "Exists"}}}}}},
 		}},

@@ -65,6 +65,7 @@ type PlacedPod struct {
 	Started  time.Time
 	Requests Amounts // includes one of the resource "pods"
 
+	NamesNode    bool // its controller sets nodeName
 	NodeSelector map[string]string
 	NodeAffinity *corev1.NodeSelector
 	Tolerations  []corev1.Toleration

@@ -92,8 +92,16 @@ func terminated(pod *corev1.Pod) bool {
 // evicted, its replacement may be scheduled on the same node.
 func toleratesCordon(pod *corev1.Pod) bool {
 	taint := corev1.Taint{Key: corev1.TaintNodeUnschedulable, Effect: corev1.TaintEffectNoSchedule}
-	return slices.ContainsFunc(pod.Spec.Tolerations, func(t corev1.Toleration) bool {
+	return NamesItsNode(pod) || slices.ContainsFunc(pod.Spec.Tolerations, func(t corev1.Toleration) bool {
 		return (t.Effect == "" || t.Effect == taint.Effect) && (t.Key == taint.Key || t.Key == "" && t.Operator == corev1.TolerationOpExists)
+	})
+}
+
+// NamesItsNode reports whether a pod's controller has set its nodeName, which bypasses the scheduler
+// and the cordon. The scheduler's binding adds no managed field.
+func NamesItsNode(pod *corev1.Pod) bool {
+	return metav1.GetControllerOf(pod) != nil && slices.ContainsFunc(pod.ManagedFields, func(m metav1.ManagedFieldsEntry) bool {
+		return m.Subresource == "" && m.FieldsV1 != nil && strings.Contains(m.FieldsV1.GetRawString(), `"f:nodeName"`)
 	})
 }
 

@@ -152,6 +152,9 @@ const onLocalVolume = "on a local volume"
 // find returns a node in service that a pod fits on. If there is none, it returns the reason, as the
 // end of a sentence.
 func (c *cluster) find(p *pod) (*node, string) {
+	if p.NamesNode {
+		return nil, "and it sets nodeName"
+	}
 	candidates := c.candidates(p)
 	affinity := nodeaffinity.NewRequiredNodeAffinity(p.NodeSelector, &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: p.NodeAffinity}})
 	var volumes []*nodeaffinity.LazyErrorNodeSelector

@@ -1,11 +1,13 @@
 package workload
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/spelling"
 )
 
 // Accepted lists the workloads and Services whose outage the user accepts, as KIND/NAMESPACE/NAME.
@@ -16,8 +18,9 @@ func AcceptedBy(p *model.Index) Accepted {
 	return slices.Concat(p.Inventory.Rollout.AcceptedOutages(), p.AcceptedOutages)
 }
 
-// Has reports whether the list has a subject, such as "Deployment shop/web".
+// Has reports whether the list has a subject, such as "Deployment shop/web". A Service includes its ports.
 func (a Accepted) Has(subject string) bool {
+	subject, _, _ = strings.Cut(subject, ":")
 	return slices.ContainsFunc(a, func(name string) bool { return strings.EqualFold(strings.Replace(name, "/", " ", 1), subject) })
 }
 
@@ -30,12 +33,19 @@ func (a Accepted) covers(g *group) bool {
 
 // Unknown warns about the names that match no pod.
 func (a Accepted) Unknown(placement fact.Placement) (risks []model.Problem) {
+	if len(a) == 0 {
+		return nil
+	}
+	subjects := slices.Sorted(maps.Keys(newCluster(placement).groups))
 	for i, name := range a {
-		if one := a[i : i+1]; !slices.ContainsFunc(placement.Pods, func(p fact.PlacedPod) bool {
-			return one.Has(p.Workload) || slices.ContainsFunc(p.Services, func(s *fact.Service) bool { return one.Has(servicePrefix + s.Name) })
-		}) {
-			risks = append(risks, model.Problem{Code: "accepted-outage-unknown", Host: model.Cluster, Summary: "the outage of " + name + " is accepted, but no pod belongs to it", Hint: "check the name"})
+		if slices.ContainsFunc(subjects, a[i:i+1].Has) {
+			continue
 		}
+		hint := "check the name, and write the kind in full, such as Deployment"
+		if nearest := spelling.Nearest(strings.Replace(name, "/", " ", 1), subjects); nearest != "" {
+			hint = "did you mean " + strings.Replace(nearest, " ", "/", 1) + "?"
+		}
+		risks = append(risks, model.Problem{Code: "accepted-outage-unknown", Host: model.Cluster, Summary: "no pod belongs to " + name + ", so accepting its outage has no effect", Hint: hint})
 	}
 	return risks
 }

@@ -38,6 +38,8 @@ func TestForecastOfServices(t *testing.T) {
 		want     string
 	}{
 		{name: "replicas move", pods: behind(s, replicas("w", nil, "a", "a"))},
+		{name: "replicas with nodeName", pods: behind(s, replicas("w", func(p *fact.PlacedPod) { p.NamesNode = true }, "a", "a")),
+			want: "! Service s is down while a reboots: 2 endpoints in w, and it sets nodeName"},
 		{name: "a DaemonSet", pods: behind(s, replicas("w", daemon, "a", "b")), rest: Stop},
 		{name: "the last pod of a DaemonSet", pods: behind(s, replicas("w", daemon, "a")), rest: Stop, want: "! Service s is down while a reboots: 1 endpoint in w, and its pods don't move"},
 		{name: "that pod keeps running", pods: behind(s, replicas("w", daemon, "a"))},

@@ -3,6 +3,7 @@ package drain
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -36,7 +37,12 @@ func acceptHint(subjects []string) string {
 	if len(subjects) == 0 {
 		return ""
 	}
-	return "To accept the outage, add:\n-accept-outage " + strings.ReplaceAll(strings.Join(slices.Compact(slices.Sorted(slices.Values(subjects))), ","), " ", "/")
+	names := map[string]bool{}
+	for _, subject := range subjects {
+		subject, _, _ = strings.Cut(subject, ":") // the flag takes no port
+		names[strings.Replace(subject, " ", "/", 1)] = true
+	}
+	return "To accept the outage, add:\n-accept-outage " + strings.Join(slices.Sorted(maps.Keys(names)), ",")
 }
 
 // shownPods limits the pods that an error describes.

@@ -3,8 +3,10 @@
 package endpoints
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 
@@ -25,12 +27,14 @@ var sliceResource = discoveryv1.SchemeGroupVersion.WithResource("endpointslices"
 type Endpoint struct {
 	Pod, Node string
 	Ready     bool
+	ports     []string
 }
 
 // Subject returns the name that a plan has for the Service NAMESPACE/NAME.
 func Subject(service string) string { return plan.WorkloadEffect{Service: service}.Subject() }
 
 // List returns the endpoints of each Service (NAMESPACE/NAME) in a namespace, which may be "" for all.
+// A port that only some pods of a Service have counts as a further Service, NAMESPACE/NAME:PORT.
 func List(ctx context.Context, c *cluster.Client, namespace string) (map[string][]Endpoint, error) {
 	all, seen := map[string][]Endpoint{}, map[[2]string]bool{}
 	_, err := eachSlice(ctx, c, namespace, func(s slice) {
@@ -40,7 +44,28 @@ func List(ctx context.Context, c *cluster.Client, namespace string) (map[string]
 			}
 		}
 	})
+	for name, endpoints := range maps.Clone(all) {
+		for _, port := range partialPorts(endpoints) {
+			all[name+":"+port] = withPort(endpoints, port)
+		}
+	}
 	return all, err
+}
+
+// partialPorts returns the ports that some endpoints lack, which is possible with a named targetPort.
+func partialPorts(endpoints []Endpoint) []string {
+	counts := map[string]int{}
+	for _, e := range endpoints {
+		for _, port := range e.ports {
+			counts[port]++
+		}
+	}
+	maps.DeleteFunc(counts, func(_ string, n int) bool { return n == len(endpoints) })
+	return slices.Sorted(maps.Keys(counts))
+}
+
+func withPort(endpoints []Endpoint, port string) []Endpoint {
+	return slices.DeleteFunc(slices.Clone(endpoints), func(e Endpoint) bool { return !slices.Contains(e.ports, port) })
 }
 
 // IsDeleted reports whether the API confirms that the Service NAMESPACE/NAME does not exist. A Service
@@ -87,6 +112,10 @@ func parse(object *unstructured.Unstructured) slice {
 	var found discoveryv1.EndpointSlice
 	_ = runtime.DefaultUnstructuredConverter.FromUnstructured(object.Object, &found) // can't fail, because the API server has validated it
 	s := slice{name: found.Name, service: found.Namespace + "/" + found.Labels[discoveryv1.LabelServiceName]}
+	var ports []string
+	for _, port := range found.Ports {
+		ports = append(ports, cmp.Or(*port.Name, "unnamed")) // the API server defaults the name to ""
+	}
 	for _, e := range found.Endpoints {
 		if e.TargetRef == nil || e.TargetRef.Kind != "Pod" || e.NodeName == nil || s.service == plan.CheckPods {
 			continue
@@ -94,7 +123,7 @@ func parse(object *unstructured.Unstructured) slice {
 		// With publishNotReadyAddresses, the condition "ready" is always true.
 		is := e.Conditions
 		ready := (is.Ready == nil || *is.Ready) && (is.Serving == nil || *is.Serving) && (is.Terminating == nil || !*is.Terminating)
-		s.endpoints = append(s.endpoints, Endpoint{e.TargetRef.Name, *e.NodeName, ready})
+		s.endpoints = append(s.endpoints, Endpoint{e.TargetRef.Name, *e.NodeName, ready, ports})
 	}
 	return s
 }

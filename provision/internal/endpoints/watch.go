@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -47,6 +48,7 @@ type Watcher struct {
 
 type service struct {
 	slices map[string][]Endpoint
+	ports  []string // the partial ports when the watch began, which have entries of their own
 	up     bool
 	since  time.Time     // when the current outage began; zero if there is none
 	down   time.Duration // the sum of the outages that have ended
@@ -133,7 +135,9 @@ func (w *Watcher) reconnect(ctx context.Context) (version string) {
 func (w *Watcher) list(ctx context.Context) (version string, err error) {
 	found := map[string]map[string][]Endpoint{}
 	for name := range w.services {
-		found[name] = nil
+		if !strings.Contains(name, ":") {
+			found[name] = nil
+		}
 	}
 	if version, err = eachSlice(ctx, w.client, "", func(s slice) {
 		if found[s.service] == nil {
@@ -155,9 +159,21 @@ func (w *Watcher) update(ctx context.Context, name string, all map[string][]Endp
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if deleted {
-		delete(w.services, name)
+		maps.DeleteFunc(w.services, func(other string, _ *service) bool { return strings.HasPrefix(other+":", name+":") })
 		return
 	}
+	_, known := w.services[name]
+	s := w.measure(name, all)
+	if !known {
+		s.ports = partialPorts(s.endpoints())
+	}
+	for _, port := range s.ports {
+		w.measure(name+":"+port, map[string][]Endpoint{"": withPort(s.endpoints(), port)})
+	}
+}
+
+// measure notes the start or the end of an outage.
+func (w *Watcher) measure(name string, all map[string][]Endpoint) *service {
 	if w.services[name] == nil {
 		w.services[name] = &service{guards: map[string]bool{}}
 	}
@@ -180,6 +196,7 @@ func (w *Watcher) update(ctx context.Context, name string, all map[string][]Endp
 		s.down, s.since = s.down+time.Since(s.since), time.Time{}
 	}
 	s.up = up
+	return s
 }
 
 // AllNodes selects every Service in Guard and Failed.

@@ -123,7 +123,7 @@ func (r *reader) addPod(pod *corev1.Pod) {
 		Requests: amounts(requests.PodRequests(pod, requests.PodResourcesOptions{})), NodeSelector: pod.Spec.NodeSelector, Tolerations: pod.Spec.Tolerations,
 	}
 	p.Workload, p.Role = cluster.WorkloadOf(pod)
-	p.Primary = cluster.IsPrimary(pod)
+	p.Primary, p.NamesNode = cluster.IsPrimary(pod), cluster.NamesItsNode(pod)
 	p.Probed = slices.ContainsFunc(pod.Spec.Containers, func(c corev1.Container) bool { return c.ReadinessProbe != nil || c.StartupProbe != nil })
 	p.Services, p.Leads = r.services.of(pod), r.leaders[pod.Namespace+"/"+pod.Name]
 	p.Requests[corev1.ResourcePods] = 1000
