@@ -92,7 +92,11 @@ func (p *Plain) totals() {
 	}
 	if done != p.done {
 		p.done = done
-		p.Notice(fmt.Sprintf("done: %d of %s, %d of %s", done, english.Count(steps, "step"), finished, english.Count(hosts, "host")))
+		text := fmt.Sprintf("done: %d of %s", done, english.Count(steps, "step"))
+		if hosts > 0 {
+			text += fmt.Sprintf(", %d of %s", finished, english.Count(hosts, "host"))
+		}
+		p.Notice(text)
 	}
 }
 
