@@ -47,6 +47,8 @@ func TestStateDiagnoses(t *testing.T) {
 	})
 	for _, c := range []struct{ name, fault, repair, want string }{
 		{"pods can't reach the DNS server", "iptables -t raw -A PREROUTING -d 10.88.0.2 -j DROP", "iptables -t raw -F PREROUTING", "CoreDNS gets no answer from 10.88.0.2"},
+		{"DNS works only over TCP", "iptables -t raw -A PREROUTING -d 10.96.0.10 -p udp -j DROP", "iptables -t raw -F PREROUTING", "pods there get no answer from cluster DNS"},
+		{"the bridge is down", "ip link set cni0 down", "ip link set cni0 up", "an interface is down: `cni0` on huashan"},
 		{"no forwarding", "sysctl -w net.ipv4.conf.cni0.forwarding=0", "sysctl -w net.ipv4.conf.cni0.forwarding=1", "forwarding is off: `net.ipv4.conf.cni0.forwarding` on huashan"},
 		{"a firewall", "iptables -t raw -A PREROUTING -i eth0 -s 10.244.0.0/16 -j DROP", "iptables -t raw -F PREROUTING", "-A PREROUTING -s 10.244.0.0/16 -i eth0 -j DROP` on huashan"},
 		{"large packets", "nft 'add table mtu; add chain mtu c { type filter hook forward priority 0; }; add rule mtu c meta length > 1400 drop'", "nft delete table mtu", "can't send full-size packets"},
@@ -59,6 +61,14 @@ func TestStateDiagnoses(t *testing.T) {
 			w.reports(t, c.want)
 		})
 	}
+	t.Run("apply repairs hanging daemons, lost rules and a deleted plugin", func(t *testing.T) {
+		w.ssh(t, "huashan", "systemctl kill -s STOP kubelet kube-proxy")
+		w.ssh(t, "kunlun", "iptables -t nat -F KUBE-SERVICES; rm /opt/cni/bin/bridge")
+		w.reports(t, "huashan: kubelet.service runs, but does not answer", "huashan: kube-proxy.service runs, but does not answer", "huashan: NotReady",
+			"kunlun: kube-proxy.service runs, but has lost its rules", "kunlun: /opt/cni/bin/bridge was deleted")
+		w.apply(t)
+		w.reports(t)
+	})
 	t.Run("a reboot would turn forwarding off", func(t *testing.T) {
 		w.ssh(t, "huashan", "echo net.ipv4.conf.default.forwarding = 0 >>/etc/sysctl.conf")
 		defer w.ssh(t, "huashan", "sed -i '$d' /etc/sysctl.conf")

@@ -96,7 +96,7 @@ func (j *judge) api() {
 		err := j.failed[check]
 		server := Server{Host: check.Host, Ready: err == nil, Unknown: isUnknown(err)}
 		var notReady *fact.NotReadyError
-		if errors.As(err, &notReady) && notReady.Server == check.Host {
+		if errors.As(err, &notReady) && (notReady.Server == check.Host || check.Kind == resource.CheckEndpoint && check.Host != "") {
 			server.Error = notReady.Err.Error()
 		} else if err != nil {
 			server.Error = err.Error()

@@ -9,6 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/health"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // health adds the plan's health findings, and reports an API that could not be queried.
@@ -36,6 +37,24 @@ func (j *judge) problems() {
 			return p.Code == "etcd-full" && f.Code == "etcd-alarm" || f.Code == p.Code && (len(f.Hosts) == 0 || slices.Contains(f.Hosts, p.Host))
 		}) {
 			j.find(Warning, p.Code, p.Host, p.Summary, p.Hint)
+		}
+	}
+}
+
+// deletedBinaries reports the installed programs that are missing. The next pod or restart may need them.
+func (j *judge) deletedBinaries() {
+	for _, item := range j.Items {
+		a, ok := item.Step.Resource.(resource.Artifact)
+		if !ok {
+			continue
+		}
+		facts := j.Observed.Facts(item.Step.Host)
+		record, _ := facts.Host.State.Record(string(a.ID()))
+		for _, m := range a.Members {
+			if file, err := facts.File(m.To); err == nil && !file.Exists && record.Files[m.To] != "" {
+				j.find(Error, "binary-deleted", item.Step.Host, m.To+" was deleted", "`kinstall apply "+j.inventory.Path+"` installs it again")
+				break
+			}
 		}
 	}
 }

@@ -137,6 +137,7 @@ func New(d *plan.Delta, failed map[resource.Check]error) Document {
 	} else if p := d.Plan.CheckPKI(d.Observed); p != nil { // the cluster was not queried
 		j.find(Unknown, p.Code, p.Host, p.Summary, p.Hint)
 	} else {
+		j.deletedBinaries()
 		j.slowDisks()
 		if !j.etcdUnknown() {
 			j.etcd()

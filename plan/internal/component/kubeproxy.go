@@ -19,9 +19,9 @@ const (
 	ProxyIPVS     = "ipvs"
 )
 
-// proxyHealthz returns the URL of kube-proxy's health endpoint, or "" if the user has disabled it
+// ProxyHealthz returns the URL of kube-proxy's health endpoint, or "" if the user has disabled it
 // (https://kubernetes.io/docs/reference/config-api/kube-proxy-config.v1alpha1/).
-func proxyHealthz(inv *inventory.Inventory) string {
+func ProxyHealthz(inv *inventory.Inventory) string {
 	address := "127.0.0.1:10256"
 	if own, ok := inv.KubeProxy.Settings["healthzBindAddress"].(string); ok {
 		host, port, err := net.SplitHostPort(own)
@@ -69,5 +69,5 @@ func (c *Compiler) kubeProxy(h inventory.Host) {
 	for _, name := range c.modules(h) {
 		after = append(after, model.IDOf(h.Name, resource.Module{Name: name}))
 	}
-	c.addService(h.Name, resource.Unit{Name: layout.KubeProxyUnit, Inputs: inputs}, proxyRollout(h.Name, layout.KubeProxyUnit, proxyHealthz(inv)), after...)
+	c.addService(h.Name, resource.Unit{Name: layout.KubeProxyUnit, Inputs: inputs}, proxyRollout(h.Name, layout.KubeProxyUnit, ProxyHealthz(inv)), after...)
 }

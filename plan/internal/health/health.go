@@ -37,6 +37,7 @@ func Check(v model.View, items []model.Item, mayRestart bool) []model.HealthFind
 	j.found, _ = v.Observed.Cluster.Health() // empty if no API server answers
 	j.revertedHosts()
 	j.stalledKubelets()
+	j.daemons()
 	j.webhooks()
 	j.defaultRBAC()
 	j.controllers()

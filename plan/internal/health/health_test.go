@@ -43,6 +43,11 @@ func (c *healthCase) ignoresPod() {
 	c.put(c.master, fact.KindUnit, plan.KubeletUnit, fact.Unit{ActiveState: "active", Age: time.Hour})
 }
 
+func (c *healthCase) proxyHangs(age time.Duration) {
+	c.put(c.master, fact.KindCondition, health.HungDaemonsQuery, []string{layout.KubeProxyUnit})
+	c.put(c.master, fact.KindUnit, layout.KubeProxyUnit, fact.Unit{ActiveState: "active", Age: age})
+}
+
 func (c *healthCase) wrongDNSService(change func(*fact.DNSService)) {
 	service := fact.DNSService{Exists: true, Wrong: true, Addresses: []string{"10.96.3.4"}, APIAddress: "10.96.0.1"}
 	change(&service)
@@ -149,6 +154,8 @@ func TestHealth(t *testing.T) {
 		},
 			want: "still forwards to 192.0.2.1", change: "restart " + string(plan.NewStepID(plan.Cluster, component.DNSDeployment))},
 		{name: "a kubelet ignores a pod", setup: func(c *healthCase) { c.ignoresPod() }, want: "has not picked up pod shop/web", change: "restart " + master + "/unit:kubelet.service"},
+		{name: "kube-proxy hangs", setup: func(c *healthCase) { c.proxyHangs(time.Hour) }, want: "does not answer its health check", change: "restart " + master + "/unit:kube-proxy.service"},
+		{name: "kube-proxy is starting", setup: func(c *healthCase) { c.proxyHangs(time.Second) }},
 		{name: "a kubelet has yet to reconnect", setup: func(c *healthCase) { c.ignoresPod(); c.started(layout.APIServerPod, time.Minute) }},
 		{name: "etcd rejects the certificate", setup: func(c *healthCase) { c.o.Cluster.Put(fact.EtcdErrorKey, "bad certificate") },
 			want: "could not check etcd: bad certificate", unknown: true},

@@ -40,7 +40,7 @@ func NodeQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 	if !h.IsNode() {
 		return nil
 	}
-	queries := []fact.Query{{Kind: fact.KindCondition, Name: PodViewToolsQuery, Script: missingToolsScript}}
+	queries := []fact.Query{{Kind: fact.KindCondition, Name: PodViewToolsQuery, Script: missingToolsScript}, hungDaemonsQuery(inv)}
 	if component.RuntimeOf(inv).ChecksLayers {
 		queries = append(queries, fact.Query{Kind: fact.KindCondition, Name: LayersQuery, Script: missingLayersScript})
 	}

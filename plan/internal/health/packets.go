@@ -35,10 +35,12 @@ func explainLoss(inv *inventory.Inventory, cluster fact.Set, views map[string]fa
 		}
 	}
 	switch {
+	case len(e["down"]) > 0 && inv.Network.Bridged():
+		return "an interface is down: " + e.list("down") + ". Run `ip link set INTERFACE up` there"
 	case len(e["forwarding"]) > 0:
 		return "forwarding is off: " + e.list("forwarding") + ". Set it to 1 with `sysctl -w`, and remove any line that turns forwarding off from /etc/sysctl.conf and /etc/sysctl.d"
 	case len(e["route"]) > 0 && inv.Network.Bridged():
-		return "the route to a pod is missing: " + e.list("route") + ". `kinstall plan` shows whether the routes or the network's daemon have changed"
+		return "the route to a pod is missing: " + e.list("route") + ". `kinstall plan` shows whether the routes or the network's daemon have changed, and `kinstall apply` restores them"
 	case len(e["ping"]) > 0 && len(e["offload"]) > 0:
 		return "ping arrives and TCP does not, through a tunnel with checksum offload on vmxnet3: " + e.list("offload") + ". Run `ethtool -K INTERFACE tx-checksum-ip-generic off` on each node; see docs/guides/status.md#lost-packets"
 	}

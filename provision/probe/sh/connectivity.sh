@@ -116,7 +116,9 @@ pod_tests() {
 	for peer; do connected "$peer" 9 "$peer" & done
 	if [ "$dns" != - ]; then
 		reply=$(from_pod "$dns" 53 "$question")
-		verdict $? "$reply" dns
+		code=$?
+		if [ "$code" = 0 ] && udp_is_lost; then code=124; fi
+		verdict "$code" "$reply" dns
 		# Extract the addresses from the records of type A and class IN.
 		first= next= passed=no
 		own=$nl$(sed -n 's/.*|-- //p' "$processes/$pid/net/fib_trie" 2>/dev/null)$nl
@@ -132,6 +134,17 @@ pod_tests() {
 		if [ -n "$first" ]; then connected "${next:-$first}" 9 "${next:-$first}"; fi
 	fi
 	wait
+}
+
+# udp_is_lost succeeds if three DNS queries over UDP time out. Such a query has no length
+# prefix, and dd sends it as one packet.
+udp_is_lost() {
+	for _ in 1 2 3; do
+		timeout -k 1 $(((patience + 1) / 3)) nsenter -t "$pid" -n bash -c '
+			exec 3<>"/dev/udp/$0/$1" && printf "$2" | dd obs=512 >&3 && read -r -n 1 <&3
+		' "$dns" 53 "${question#????????}" >/dev/null 2>&1
+		[ $? = 124 ] || return 1
+	done
 }
 
 # connected ADDRESS PORT WHAT prints the result of a connection from the pod.

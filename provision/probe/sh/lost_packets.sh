@@ -8,6 +8,10 @@ lost_packets() {
 	for device in $(ip -o route get "$own" | sed 's/.* dev \([^ ]*\).*/\1/') ${tunnels:-$uplink}; do
 		if grep -qx 0 "/proc/sys/net/ipv4/conf/$device/forwarding"; then echo "forwarding net.ipv4.conf.$(echo "$device" | tr . /).forwarding"; fi
 	done
+	for device in cni0 $tunnels; do
+		case $(ip -o link show dev "$device") in '' | *[\<,]UP[,\>]*) ;; *) echo "down $device" ;; esac
+	done
+	{ iptables -w 2 -t nat -S KUBE-SERVICES; nft list map ip kube-proxy service-ips; } | grep -qwF -- "$api" || echo no-rules
 	for peer in $lost; do
 		case $(ip -o route get fibmatch "$peer") in '' | default*) echo "route $peer" ;; esac
 		if pod_ping -c 2 "$peer"; then echo "ping $peer"; fi

@@ -1,0 +1,56 @@
+package health
+
+import (
+	_ "embed"
+	"fmt"
+	"net/url"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+)
+
+// HungDaemonsQuery is the name of the query that probes a node's kubelet and kube-proxy.
+const HungDaemonsQuery = "hung-daemons"
+
+//go:embed hung_daemons.sh
+var hungDaemonsScript string
+
+func hungDaemonsQuery(inv *inventory.Inventory) fact.Query {
+	args := []string{layout.KubeletUnit, "127.0.0.1/10248"}
+	if u, err := url.Parse(component.ProxyHealthz(inv)); err == nil && u.Port() != "" {
+		args = append(args, layout.KubeProxyUnit, u.Hostname()+"/"+u.Port())
+	}
+	return fact.Query{Kind: fact.KindCondition, Name: HungDaemonsQuery, Script: hungDaemonsScript, Args: args}
+}
+
+// daemons restarts the daemons of nodes that run, but don't work.
+func (j *judge) daemons() {
+	for _, host := range j.Plan.HostNames {
+		facts := j.Observed.Facts(host)
+		hung, _ := facts.Condition(HungDaemonsQuery)
+		for _, unit := range slices.Sorted(slices.Values(hung)) {
+			j.restartDaemon("daemon-hangs", host, unit, "does not answer its health check")
+		}
+		view, _ := facts.PodView(component.CheckPods)
+		if view.API == fact.Silent && slices.Contains(view.Evidence, "no-rules") && j.Plan.Inventory.KubeProxy.Mode != component.ProxyIPVS && j.hasReconnected(host) {
+			j.restartDaemon("service-rules-missing", host, layout.KubeProxyUnit, "has lost its rules for Services")
+		}
+	}
+}
+
+// restartDaemon reports the defect of a unit that has had time to start, and plans its restart.
+func (j *judge) restartDaemon(code, host, name, defect string) {
+	if unit, _ := j.Observed.Facts(host).Unit(name); !unit.Running() || unit.Age < fact.Settling {
+		return
+	}
+	summary := name + " runs, but " + defect
+	if item := j.restart(model.NewStepID(host, layout.UnitID(name)), "restart: it "+defect); item != nil {
+		j.reportRepair(code, host, summary, item, fmt.Sprintf("restarts it. To find the cause first: `journalctl -u %s` on the node", name))
+	} else {
+		j.report(code, host, summary, fmt.Sprintf("read `journalctl -u %s` on the node, and run `systemctl restart %[1]s`", name))
+	}
+}
