@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -81,6 +82,7 @@ func programsInTrouble(d *plan.Delta) map[process]trouble {
 	found := map[process]trouble{}
 	for _, item := range d.Items {
 		name, text := "", ""
+		hint := item.Change.Hint
 		switch r := item.Step.Resource.(type) {
 		case resource.Unit:
 			unit, err := d.Observed.Facts(item.Step.Host).Unit(r.Name)
@@ -88,7 +90,9 @@ func programsInTrouble(d *plan.Delta) map[process]trouble {
 				continue
 			}
 			if name, text = r.Name, unit.Trouble(); text == "" && !unit.Running() && !unit.Starting() {
-				text = "is " + unit.ActiveState
+				if text = "is " + unit.ActiveState; r.Name != etcdUnit { // etcd may have stopped for lack of data
+					hint = cmp.Or(hint, "`kinstall apply "+d.Plan.Inventory.Path+"` starts it")
+				}
 			} else if text != "" && item.Change.Hint == "" && r.Name != etcdUnit {
 				text = withOutput(text, d.Observed.Facts(item.Step.Host), r.Name)
 			}
@@ -100,7 +104,7 @@ func programsInTrouble(d *plan.Delta) map[process]trouble {
 			name, text = r.Name, pod.Trouble()
 		}
 		if text != "" && started(d, item) {
-			found[process{item.Step.Host, name}] = trouble{name + " " + text, item.Change.Hint}
+			found[process{item.Step.Host, name}] = trouble{name + " " + text, hint}
 		}
 	}
 	return found
