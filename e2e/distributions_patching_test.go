@@ -31,11 +31,14 @@ func TestDistributionsPatching(t *testing.T) {
 				}
 			}
 		}},
-		{"an unreadable repository stops the run", func(t *testing.T) {
-			w.ssh(t, "taishan", `printf '[gone]\nbaseurl=file:///gone\nskip_if_unavailable=True\n' >/etc/yum.repos.d/gone.repo`)
+		{"an unusable repository stops the run", func(t *testing.T) {
 			defer w.ssh(t, "taishan", "rm /etc/yum.repos.d/gone.repo")
-			if r := w.run(t, "reboot", "-yes", "-upgrade-packages", "-if-required", w.inventory); r.code != 1 || !strings.Contains(r.String(), "gone") {
-				t.Error(r)
+			for gpgcheck, want := range map[string]string{"0": "gone", "1": "the repository gone requires signatures"} {
+				w.ssh(t, "taishan", `printf '[gone]\nbaseurl=file:///gone\nskip_if_unavailable=True\nproxy_password=canary\ngpgcheck=`+gpgcheck+`\n' >/etc/yum.repos.d/gone.repo`)
+				r := w.run(t, "reboot", "-yes", "-upgrade-packages", "-if-required", w.inventory)
+				if r.code != 1 || !strings.Contains(r.String(), want) || strings.Contains(r.String(), "canary") {
+					t.Error(r)
+				}
 			}
 		}},
 		{"a package that breaks sshd stops the reboot", func(t *testing.T) {

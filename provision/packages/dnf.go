@@ -89,6 +89,8 @@ var dnfCauses = []cause{
 		text: "it conflicts with installed packages: $1", hint: "check /etc/yum.repos.d for repositories of another release; kinstall never removes packages", sources: true},
 	{pattern: regexp.MustCompile(`(?:Public key for (\S+) is not installed|GPG check FAILED)`),
 		text: "a package is not signed by a key that the host trusts: $1", hint: "check `gpgkey` of its repository in /etc/yum.repos.d; sudo rpm --import adds a key"},
+	{pattern: regexp.MustCompile(`Problem repository: \[?([^\]\s]*)`), // dnf then prints all its settings, with the passwords
+		text: "the repository $1 requires signatures, but has no key", hint: "set its `gpgkey` in /etc/yum.repos.d"},
 	{pattern: regexp.MustCompile(`Error downloading packages:\n +(.*)`),
 		text: "$1", hint: "check that the host can reach that server, and check `proxy` in /etc/dnf/dnf.conf", sources: true},
 	{pattern: regexp.MustCompile(`Error in (\S+) scriptlet in rpm package (\S+)`),
