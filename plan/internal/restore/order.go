@@ -163,7 +163,7 @@ func lostNodes(g *order.Graph) []model.Item {
 	var gone []string
 	for id := range g.Plan.ClusterState(g.Observed).Resources {
 		name := resource.ID(id).Name()
-		if _, stays := g.Plan.Inventory.Host(name); resource.ID(id).Kind() == resource.KindHost && !stays {
+		if _, stays := g.Plan.Inventory.Host(name); resource.ID(id).Kind() == resource.KindHost && !stays && g.Plan.Inventory.Kubernetes() {
 			gone = append(gone, name)
 		}
 	}
