@@ -80,6 +80,7 @@ func TestOperationsEtcdHints(t *testing.T) {
 		}},
 		{"a member runs an earlier cluster", func(t *testing.T) {
 			w.ssh(t, "shaolin", foundOtherEtcd+" && systemctl start etcd")
+			etcdSays(t, w.hintOf(t, "etcd-data-lost"), "restore nothing yet")
 			moveAside(t, "shaolin", "etcd-earlier-cluster")
 			w.apply(t)
 			has(t, "shaolin", "first")
@@ -103,6 +104,9 @@ func TestOperationsEtcdHints(t *testing.T) {
 		{"the other member is lost", func(t *testing.T) {
 			w.lose(t, "wudang")
 			w.ssh(t, "shaolin", "systemctl stop etcd")
+			if r := w.run(t, "plan", w.inventory); strings.Contains(oneLine(r.stdout), "restore a backup") {
+				t.Errorf("a hint discards the data of the remaining member: %s", r)
+			}
 			restoreFrom(t, "etcd-bootstrap-differs")
 			w.apply(t, strings.Fields(forgetFlag(w.hintOf(t, "removal-unreachable")))...)
 			has(t, "shaolin", "second")
@@ -148,7 +152,7 @@ func TestOperationsHostHints(t *testing.T) {
 	w.mustKubectl(t, "create", "configmap", "precious")
 	tell(t, []chapter{
 		{"a host is renamed", func(t *testing.T) {
-			w.edit(t, `host "huashan"`, `host "renamed"`)
+			w.edit(t, `host "huashan" {`, "host \"renamed\" {\nhostname = \"huashan\"")
 			etcdSays(t, w.hintOf(t, "host-renamed"), "remove it from the inventory, apply")
 			block := remove(t, "renamed")
 			w.apply(t, "-reset")

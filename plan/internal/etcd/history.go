@@ -153,6 +153,9 @@ func (g Guard) CheckHistory(cluster fact.Set) (problems []model.Problem, checked
 	if back := g.moveBackHints(members); back != "" {
 		hint = back + ". Otherwise " + hint
 	}
+	if found, err := cluster.EtcdMembers(); err == nil && len(earlierCluster(memberHostsIn(g.View, found), found)) > 0 {
+		hint = "restore nothing yet: most members have other data than the one that answered. First fix the problem etcd-earlier-cluster"
+	}
 	return []model.Problem{{Code: "etcd-data-lost", Host: model.Cluster, Summary: fmt.Sprintf("etcd's database has lost data that the snapshot %s on %s has: %s", newest.snapshot, newest.host, cause), Hint: hint}}, true
 }
 

@@ -196,7 +196,7 @@ func guessMembers(v model.View) []model.Problem {
 		begun[h.Name+"="+PeerURL(*h)] = true
 	}
 	said := map[string]bool{}
-	problems := checkNewEtcdCluster(v, begun)
+	problems := checkNewEtcdCluster(v)
 	for _, h := range inv.Hosts {
 		facts, ok := observed.Learnt(h.Name)
 		if !ok {
@@ -234,9 +234,9 @@ func guessMembers(v model.View) []model.Problem {
 // happen if reachable hosts would bootstrap etcd while an unreachable host has the existing data.
 // The check applies only if kinstall has configured some host before.
 //
-// There is no risk if a reachable host has etcd data and was bootstrapped with the inventory's
-// member list. The other hosts then join that host's cluster.
-func checkNewEtcdCluster(v model.View, begun map[string]bool) []model.Problem {
+// There is no risk if a reachable member has etcd data. The other hosts then join its cluster, or
+// guessMembers reports that it was bootstrapped with other members.
+func checkNewEtcdCluster(v model.View) []model.Problem {
 	p, observed := v.Plan, v.Observed
 	var founders, silent []string
 	atWork := false
@@ -246,7 +246,7 @@ func checkNewEtcdCluster(v model.View, begun map[string]bool) []model.Problem {
 		switch _, inPlan := observed.Hosts[h.Name]; {
 		case !ok && (member || h.Has(inventory.RoleMaster)):
 			silent = append(silent, h.Name)
-		case ok && member && !LacksData(p.Inventory, facts) && initialClusterOf(facts, begun) == "":
+		case ok && member && !LacksData(p.Inventory, facts):
 			return nil
 		case ok && member && inPlan:
 			founders = append(founders, h.Name)
