@@ -41,11 +41,11 @@ func (a Accepted) Unknown(placement fact.Placement) (risks []model.Problem) {
 		if slices.ContainsFunc(subjects, a[i:i+1].Has) {
 			continue
 		}
-		hint := "check the name, and write the kind in full, such as Deployment"
+		summary := "no pod belongs to " + name + ", so accepting its outage has no effect"
 		if nearest := spelling.Nearest(strings.Replace(name, "/", " ", 1), subjects); nearest != "" {
-			hint = "did you mean " + strings.Replace(nearest, " ", "/", 1) + "?"
+			summary += "; did you mean " + strings.Replace(nearest, " ", "/", 1) + "?"
 		}
-		risks = append(risks, model.Problem{Code: "accepted-outage-unknown", Host: model.Cluster, Summary: "no pod belongs to " + name + ", so accepting its outage has no effect", Hint: hint})
+		risks = append(risks, model.Problem{Code: "accepted-outage-unknown", Host: model.Cluster, Summary: summary, Hint: "check the name"})
 	}
 	return risks
 }
