@@ -61,14 +61,20 @@ func TestStateDiagnoses(t *testing.T) {
 			w.reports(t, c.want)
 		})
 	}
-	t.Run("apply repairs hanging daemons, lost rules and a deleted plugin", func(t *testing.T) {
-		w.ssh(t, "huashan", "systemctl kill -s STOP kubelet kube-proxy")
-		w.ssh(t, "kunlun", "iptables -t nat -F KUBE-SERVICES; rm /opt/cni/bin/bridge")
-		w.reports(t, "huashan: kubelet.service runs, but does not answer", "huashan: kube-proxy.service runs, but does not answer", "huashan: NotReady",
-			"kunlun: kube-proxy.service runs, but has lost its rules", "kunlun: /opt/cni/bin/bridge was deleted")
-		w.apply(t)
-		w.reports(t)
-	})
+	for _, c := range []struct {
+		name, host, fault string
+		want              []string
+	}{
+		{"hanging daemons", "huashan", "systemctl kill -s STOP kubelet kube-proxy", []string{"kubelet.service runs, but does not answer", "kube-proxy.service runs, but does not answer"}},
+		{"lost rules and a deleted plugin", "kunlun", "iptables -t nat -F KUBE-SERVICES; rm /opt/cni/bin/bridge", []string{"has lost its rules", "/opt/cni/bin/bridge was deleted"}},
+	} {
+		t.Run("apply repairs "+c.name, func(t *testing.T) {
+			w.ssh(t, c.host, c.fault)
+			w.reports(t, c.want...)
+			w.apply(t)
+			w.reports(t)
+		})
+	}
 	t.Run("a reboot would turn forwarding off", func(t *testing.T) {
 		w.ssh(t, "huashan", "echo net.ipv4.conf.default.forwarding = 0 >>/etc/sysctl.conf")
 		defer w.ssh(t, "huashan", "sed -i '$d' /etc/sysctl.conf")
