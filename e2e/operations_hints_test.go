@@ -90,6 +90,19 @@ func TestOperationsEtcdHints(t *testing.T) {
 			restoreFrom(t, "etcd-earlier-cluster")
 			has(t, "emei", "second")
 		}},
+		{"only the snapshots survive a reinstallation", func(t *testing.T) {
+			hosts := []string{"shaolin", "wudang", "emei"}
+			for _, host := range hosts {
+				w.ssh(t, host, etcdTestBackup)
+			}
+			w.ssh(t, "emei", "systemctl stop flanneld; ip link delete flannel.1")
+			for _, host := range hosts {
+				w.ssh(t, host, wipe+" /var/lib/kinstall/state.json")
+			}
+			hint := w.hintOf(t, "etcd-only-snapshots")
+			w.etcdRestoreAsHinted(t, regexp.MustCompile(`which is on (\w+)`).FindStringSubmatch(hint)[1], hint)
+			has(t, "emei", "second")
+		}},
 		{"a member was removed by hand, and etcd is down", func(t *testing.T) {
 			w.ssh(t, "shaolin", "for i in $(seq 30); do "+etcdTestCtl+"member remove $("+etcdTestCtl+"member list | grep emei | cut -d, -f1) && exit; sleep 1; done; false")
 			w.edit(t, `["container", "etcd"]`, `["container"]`)
@@ -125,11 +138,6 @@ func TestOperationsEtcdHints(t *testing.T) {
 			etcdSays(t, w.hintOf(t, "etcd-second-cluster"), "restore a backup")
 			w.mustRun(t, "restore", w.inventory, "store.backup", "-yes")
 			w.apply(t, "-forget", "shaolin")
-			has(t, "emei", "second")
-		}},
-		{"only the snapshots have survived", func(t *testing.T) {
-			w.ssh(t, "emei", etcdTestBackup+"; "+wipe+" /var/lib/kinstall/state.json")
-			w.etcdRestoreAsHinted(t, "emei", w.hintOf(t, "etcd-only-snapshots"))
 			has(t, "emei", "second")
 		}},
 	})

@@ -128,6 +128,9 @@ func arriving(p *model.Index, observed model.Observed) []string {
 	return names
 }
 
+// CodeSecondCluster is the code of the problem that checkMasters reports.
+const CodeSecondCluster = "second-cluster"
+
 // checkMasters reports a problem if all control-plane nodes in the inventory are new, but other
 // hosts already belong to a running cluster. Applying that inventory would create a second cluster.
 func checkMasters(p *model.Index, observed model.Observed) []model.Problem {
@@ -154,6 +157,6 @@ func checkMasters(p *model.Index, observed model.Observed) []model.Problem {
 		return nil
 	}
 	names := slices.Sorted(maps.Keys(nodes))
-	return []model.Problem{{Code: "second-cluster", Host: model.Cluster, Summary: fmt.Sprintf("all control-plane nodes in the inventory are new, but %s %s of an existing cluster: this would create a second cluster", strings.Join(names, ", "), map[bool]string{true: "is a node", false: "are nodes"}[len(names) == 1]),
+	return []model.Problem{{Code: CodeSecondCluster, Host: model.Cluster, Summary: fmt.Sprintf("all control-plane nodes in the inventory are new, but %s %s of an existing cluster: this would create a second cluster", strings.Join(names, ", "), map[bool]string{true: "is a node", false: "are nodes"}[len(names) == 1]),
 		Hint: "keep a healthy control-plane node until the new ones run: add them, apply, and then remove the old ones. If the old ones are permanently lost, restore a backup; without one, reinstall the nodes"}}
 }

@@ -44,6 +44,10 @@ func (r Planner) Diff(current model.View) *apply.Delta {
 	v.Observed = beforeRestore(current.Observed, members)
 
 	d := apply.Check(v, r.Snapshot.Size, "")
+	if i := slices.IndexFunc(d.Problems, func(p model.Problem) bool { return p.Code == apply.CodeSecondCluster }); i >= 0 {
+		d.Problems = slices.Delete(d.Problems, i, i+1)
+		d.Risks = append(d.Risks, model.Problem{Code: apply.CodeSecondCluster, Host: model.Cluster, Summary: "the nodes join a new control plane; keep the old control-plane nodes switched off"})
+	}
 	var keyProblems []model.Problem
 	d.Keys, keyProblems = keys.Changes(p, v.Observed, r.backupKeys)
 	items, stepProblems := apply.Compare(d, nil)
