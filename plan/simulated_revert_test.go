@@ -40,9 +40,9 @@ func (m *team) mustRun(d *workstation, ca string) {
 	}
 }
 
-// TestSimulatedRevert reverts hosts to a snapshot from before a change. The plan must name exactly
+// TestRevertedHosts reverts hosts to a snapshot from before a change. The plan must name exactly
 // those hosts, and one apply must bring them forward without using a retired key.
-func TestSimulatedRevert(t *testing.T) {
+func TestRevertedHosts(t *testing.T) {
 	firstKey := t.TempDir()
 	for _, c := range []struct {
 		masters int
