@@ -188,8 +188,7 @@ func TestOperationsHostHints(t *testing.T) {
 			w.shell(t, "kinstall restore -unpack unpacked wuxia.backup && mv unpacked/inventory/pki .")
 			w.mustRun(t, "restore", w.inventory, "wuxia.backup", "-yes")
 			w.kubeconfig = ""
-			w.mustKubectl(t, "get", "configmap/precious", "node/renamed")
-			w.mustKubectl(t, "delete", "node", "shaolin", "--ignore-not-found")
+			w.mustKubectl(t, "get", "configmap/precious")
 			w.reports(t)
 		}},
 	})

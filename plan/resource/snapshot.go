@@ -17,4 +17,6 @@ type SnapshotContents struct {
 	InvalidTokens []string
 	// KubernetesVersion ("1.36.3") and EtcdVersion ("3.6.0") are the versions that wrote the data.
 	KubernetesVersion, EtcdVersion string
+	// Nodes lists the names of the Node objects, sorted.
+	Nodes []string `json:",omitempty"`
 }

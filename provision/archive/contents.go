@@ -215,6 +215,9 @@ func (s *scanner) summarize(contents *resource.SnapshotContents) {
 		if kind != "" && !slices.Contains(contents.Keys[kind], o.key) {
 			contents.Keys[kind] = append(contents.Keys[kind], o.key)
 		}
+		if node, ok := strings.CutPrefix(name, nodes); ok {
+			contents.Nodes = append(contents.Nodes, node)
+		}
 		switch {
 		case o.detail == "":
 		case name == rootCAKey:

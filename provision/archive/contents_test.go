@@ -179,7 +179,7 @@ func TestContents(t *testing.T) {
 			"configmaps": {key("aescbc", "one", right)},
 		},
 		CAs:           map[string][]byte{"kubernetes": []byte("the CA")},
-		InvalidTokens: []string{"g/invalid"}, KubernetesVersion: "1.36.3", EtcdVersion: "3.6.0",
+		InvalidTokens: []string{"g/invalid"}, KubernetesVersion: "1.36.3", EtcdVersion: "3.6.0", Nodes: []string{"emei"},
 	}
 	for name, content := range map[string][]byte{"snapshot": snapshot, "archive": written(t, "sesame", snapshot)} {
 		a, err := open(t, name, content, "sesame")

@@ -121,7 +121,7 @@ func (s steps) addSteps(g *order.Graph) {
 		}
 	}
 	restartControlPlane(g, s.members[0].Now != "")
-	g.Insert(slices.Concat(items, lostNodes(g)))
+	g.Insert(slices.Concat(items, lostNodes(g, s.members[0].Snapshot.Contents)))
 	if s.backupLacksCA {
 		g.RestartWorkloads()
 	}
@@ -158,15 +158,18 @@ func restartControlPlane(g *order.Graph, served bool) {
 // lostNodes returns steps that delete the Node objects of hosts that the inventory no longer lists.
 // Otherwise Kubernetes would wait minutes for those machines before it reschedules their pods,
 // which may include CoreDNS.
-func lostNodes(g *order.Graph) []model.Item {
+func lostNodes(g *order.Graph, backup *resource.SnapshotContents) []model.Item {
 	serves := model.APIServerGates(g.Items)
-	var gone []string
+	var known []string
 	for id := range g.Plan.ClusterState(g.Observed).Resources {
-		name := resource.ID(id).Name()
-		if _, stays := g.Plan.Inventory.Host(name); resource.ID(id).Kind() == resource.KindHost && !stays && g.Plan.Inventory.Kubernetes() {
-			gone = append(gone, name)
+		if id := resource.ID(id); id.Kind() == resource.KindHost && g.Plan.Inventory.Kubernetes() {
+			known = append(known, id.Name())
 		}
 	}
+	if len(known) == 0 && backup != nil { // a new control plane has no records of hosts
+		known = slices.Clone(backup.Nodes)
+	}
+	gone := slices.DeleteFunc(known, func(name string) bool { _, stays := g.Plan.Host(name); return stays })
 	slices.Sort(gone)
 	var items []model.Item
 	for _, name := range gone {

@@ -311,6 +311,25 @@ func TestRestoreWhenQuorumIsLost(t *testing.T) {
 	plantest.KeepsPhases(t, d, d.Graph())
 }
 
+func TestRestoreToNewControlPlane(t *testing.T) {
+	draft := plantest.Draft{Masters: 1, Workers: 2, Runtime: "containerd", Network: "\"routes\" {}", Kubernetes: 2, Etcd: 7}
+	w := plantest.Living(t, plantest.LoadDraft(t, draft))
+	delete(w.Hosts, "master-0")
+	backup := plantest.Backup
+	backup.Contents = &resource.SnapshotContents{Nodes: []string{"lost", "worker-0", "worker-1"}}
+	p := plantest.CompileWith(t, plantest.LoadDraft(t, draft), plantest.ModelCA()).Restore(backup)
+	d := p.Diff(w.Observe(p))
+	if len(d.Problems) > 0 {
+		t.Fatalf("problems: %v", d.Problems)
+	}
+	for node, want := range map[string]bool{"lost": true, "worker-0": false} {
+		item := plantest.ItemsOf(d)[plan.NewStepID(plan.Cluster, resource.Node{Name: node}.ID())]
+		if deleted := item != nil && item.Change.Action == resource.Delete; deleted != want {
+			t.Errorf("node %s is deleted: %t", node, deleted)
+		}
+	}
+}
+
 // Both the control plane and kube-proxy read ca.crt. In a restore, kube-proxy's rolling update
 // waits for the control plane, which starts without a rolling update. If ca.crt were written as
 // part of kube-proxy's update, the two would wait for each other. The file must therefore be
