@@ -218,3 +218,22 @@ func measuredOutages(t *testing.T, w *addonWorld) {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 }
+
+func measuredPorts(t *testing.T, w *addonWorld) {
+	defer w.kubectl(t, deleteServices)
+	w.serve(t, "web", "p")
+	w.kubectl(t, "patch service web", "-p", `{"spec": {"ports": [{"name": "lost", "port": 1}]}}`)
+	w.createObjects(t, `{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, metadata: {name: ports, labels: {kubernetes.io/service-name: web}}, addressType: IPv4,
+  ports: [{name: lost, port: 1}, {name: deleted, port: 2}], endpoints: [{addresses: [10.1.0.9], nodeName: b, targetRef: {kind: Pod, name: q}}]}`)
+	_, c := w.session(t, "")
+	log := make(chan string, 10)
+	watcher := must[*endpoints.Watcher](t)(endpoints.Watch(t.Context(), c, func(string) bool { return false }, func(line string) { log <- line }, nil))
+	w.kubectl(t, "delete endpointslice/ports")
+	select {
+	case <-log:
+	case <-time.After(time.Minute):
+	}
+	if got := watcher.Stop().Outages; len(got) != 1 || got[0].Service != "default/web:lost" {
+		t.Errorf("outages: %+v", got)
+	}
+}

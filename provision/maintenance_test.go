@@ -41,6 +41,7 @@ func TestMaintenanceWithAPIServer(t *testing.T) {
 		{"the placement says what fails with a Service", dependentsOfServices},
 		{"a drain keeps the last endpoint, and waits for the controllers", guardedDrain},
 		{"the outages of Services are measured", measuredOutages},
+		{"the outage of one port is measured, unless the port was deleted", measuredPorts},
 		{"the recipes fit the real CRDs", recipesOfChecks},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/panics"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 const (
@@ -92,7 +93,7 @@ func terminated(pod *corev1.Pod) bool {
 // evicted, its replacement may be scheduled on the same node.
 func toleratesCordon(pod *corev1.Pod) bool {
 	taint := corev1.Taint{Key: corev1.TaintNodeUnschedulable, Effect: corev1.TaintEffectNoSchedule}
-	return NamesItsNode(pod) || slices.ContainsFunc(pod.Spec.Tolerations, func(t corev1.Toleration) bool {
+	return slices.ContainsFunc(pod.Spec.Tolerations, func(t corev1.Toleration) bool {
 		return (t.Effect == "" || t.Effect == taint.Effect) && (t.Key == taint.Key || t.Key == "" && t.Operator == corev1.TolerationOpExists)
 	})
 }
@@ -130,7 +131,7 @@ func (c *Client) podsOn(ctx context.Context, node string) ([]corev1.Pod, error) 
 }
 
 // observePods sets a node's Pods and Networked. Both omit the pods that are already terminating. On a
-// cordoned node, Pods also omits those that tolerate the cordon.
+// cordoned node, Pods also omits those that return despite the cordon.
 func (c *Client) observePods(ctx context.Context, name string, node *fact.Node) error {
 	pods, err := c.podsOn(ctx, name)
 	for i := range pods {
@@ -138,7 +139,8 @@ func (c *Client) observePods(ctx context.Context, name string, node *fact.Node) 
 		if pod.DeletionTimestamp != nil || terminated(pod) {
 			continue
 		}
-		if evictable(pod) && (!node.Unschedulable || !toleratesCordon(pod)) {
+		returned := node.Unschedulable && toleratesCordon(pod) || node.Cordon == resource.CordonForState && NamesItsNode(pod)
+		if evictable(pod) && !returned {
 			node.Pods = append(node.Pods, podFact(pod))
 		}
 		if !pod.Spec.HostNetwork {
@@ -231,7 +233,7 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 			d.first[pod.UID] = true
 		}
 	}
-	pods = slices.DeleteFunc(pods, func(pod corev1.Pod) bool { return !d.first[pod.UID] && toleratesCordon(&pod) })
+	pods = slices.DeleteFunc(pods, func(pod corev1.Pod) bool { return !d.first[pod.UID] && (toleratesCordon(&pod) || NamesItsNode(&pod)) })
 	var bare []string
 	for i := range pods {
 		if pod := podFact(&pods[i]); pod.Bare && pods[i].DeletionTimestamp == nil {

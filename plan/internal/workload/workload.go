@@ -289,7 +289,7 @@ func (f *forecast) expectsReplica(g *group) bool {
 // checkDeadlock reports the outage of an admission webhook that rejects a request which must precede
 // the end of that outage.
 func (f *forecast) checkDeadlock(g *group, last stopped) {
-	needsUncordon, recreates := last.evicted && last.why != "", last.from.out.Rest == Recreate
+	needsUncordon, recreates := last.evicted && last.why != "" && !last.NamesNode, last.from.out.Rest == Recreate
 	var request string
 	switch s := g.service; {
 	case s == nil || f.deadlocked[g]:

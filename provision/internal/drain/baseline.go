@@ -137,7 +137,7 @@ func (b *baseline) missingServices(ctx context.Context, c *cluster.Client) (miss
 	}
 	for _, name := range slices.Sorted(maps.Keys(b.Services)) {
 		w := b.Services[name]
-		if _, up := endpoints.ReadyOn(listed[name]); up || endpoints.IsDeleted(ctx, c, name) || w.desired(ctx, c) <= w.completed(ctx, c) {
+		if endpoints.IsUp(listed, name) || endpoints.IsDeleted(ctx, c, name) || w.desired(ctx, c) <= w.completed(ctx, c) {
 			delete(b.Services, name)
 		} else {
 			missing = append(missing, endpoints.Subject(name)+" has no ready endpoint")

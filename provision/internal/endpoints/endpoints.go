@@ -9,6 +9,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -22,6 +23,8 @@ import (
 )
 
 var sliceResource = discoveryv1.SchemeGroupVersion.WithResource("endpointslices")
+
+const unnamedPort = "unnamed"
 
 // Endpoint is a pod of a Service.
 type Endpoint struct {
@@ -68,11 +71,22 @@ func withPort(endpoints []Endpoint, port string) []Endpoint {
 	return slices.DeleteFunc(slices.Clone(endpoints), func(e Endpoint) bool { return !slices.Contains(e.ports, port) })
 }
 
-// IsDeleted reports whether the API confirms that the Service NAMESPACE/NAME does not exist. A Service
+// IsUp reports whether a Service or its port has a ready endpoint, also if the port is no longer partial.
+func IsUp(listed map[string][]Endpoint, service string) bool {
+	service, port, _ := strings.Cut(service, ":")
+	return slices.ContainsFunc(listed[service], func(e Endpoint) bool { return e.Ready && (port == "" || slices.Contains(e.ports, port)) })
+}
+
+// IsDeleted reports whether the API confirms that a Service or its port does not exist. A Service
 // without a selector can exist without any EndpointSlice.
 func IsDeleted(ctx context.Context, c *cluster.Client, service string) bool {
-	_, err := c.Resource(corev1.SchemeGroupVersion.WithResource("services")).Namespace(path.Dir(service)).Get(ctx, path.Base(service), metav1.GetOptions{})
-	return apierrors.IsNotFound(err)
+	service, port, _ := strings.Cut(service, ":")
+	object, err := c.Resource(corev1.SchemeGroupVersion.WithResource("services")).Namespace(path.Dir(service)).Get(ctx, path.Base(service), metav1.GetOptions{})
+	var found corev1.Service
+	if err != nil || port == "" || runtime.DefaultUnstructuredConverter.FromUnstructured(object.Object, &found) != nil {
+		return apierrors.IsNotFound(err)
+	}
+	return !slices.ContainsFunc(found.Spec.Ports, func(p corev1.ServicePort) bool { return cmp.Or(p.Name, unnamedPort) == port })
 }
 
 // ReadyOn reports whether a ready endpoint is on one of the nodes, and whether one is on another node.
@@ -114,7 +128,7 @@ func parse(object *unstructured.Unstructured) slice {
 	s := slice{name: found.Name, service: found.Namespace + "/" + found.Labels[discoveryv1.LabelServiceName]}
 	var ports []string
 	for _, port := range found.Ports {
-		ports = append(ports, cmp.Or(*port.Name, "unnamed")) // the API server defaults the name to ""
+		ports = append(ports, cmp.Or(*port.Name, unnamedPort)) // the API server defaults the name to ""
 	}
 	for _, e := range found.Endpoints {
 		if e.TargetRef == nil || e.TargetRef.Kind != "Pod" || e.NodeName == nil || s.service == plan.CheckPods {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -40,6 +39,7 @@ type Watcher struct {
 	announced func(subject string) bool
 	log       func(string)
 	stop      func()
+	ports     map[string][]string // the partial ports that each Service had at first
 
 	mu         sync.Mutex
 	services   map[string]*service
@@ -48,7 +48,6 @@ type Watcher struct {
 
 type service struct {
 	slices map[string][]Endpoint
-	ports  []string // the partial ports when the watch began, which have entries of their own
 	up     bool
 	since  time.Time     // when the current outage began; zero if there is none
 	down   time.Duration // the sum of the outages that have ended
@@ -62,7 +61,7 @@ func (s *service) endpoints() []Endpoint {
 
 // Watch reads the Services, and follows them until Stop is called. It logs each outage at once.
 func Watch(ctx context.Context, c *cluster.Client, announced func(subject string) bool, log func(string), onPanic panics.Handler) (*Watcher, error) {
-	w := &Watcher{client: c, announced: announced, log: log, services: map[string]*service{}}
+	w := &Watcher{client: c, announced: announced, log: log, ports: map[string][]string{}, services: map[string]*service{}}
 	version, err := w.list(ctx)
 	if err != nil {
 		return nil, err
@@ -134,10 +133,8 @@ func (w *Watcher) reconnect(ctx context.Context) (version string) {
 
 func (w *Watcher) list(ctx context.Context) (version string, err error) {
 	found := map[string]map[string][]Endpoint{}
-	for name := range w.services {
-		if !strings.Contains(name, ":") {
-			found[name] = nil
-		}
+	for name := range w.ports {
+		found[name] = nil
 	}
 	if version, err = eachSlice(ctx, w.client, "", func(s slice) {
 		if found[s.service] == nil {
@@ -153,27 +150,31 @@ func (w *Watcher) list(ctx context.Context) (version string, err error) {
 	return version, nil
 }
 
-// update replaces the slices of a Service. It forgets a Service that was deleted.
+// update replaces the slices of a Service, and of its partial ports.
 func (w *Watcher) update(ctx context.Context, name string, all map[string][]Endpoint) {
+	endpoints := slices.Concat(slices.Collect(maps.Values(all))...)
+	if _, known := w.ports[name]; !known {
+		w.ports[name] = partialPorts(endpoints)
+	}
+	w.measure(ctx, name, all)
+	for _, port := range w.ports[name] {
+		var some map[string][]Endpoint
+		if found := withPort(endpoints, port); len(found) > 0 {
+			some = map[string][]Endpoint{port: found}
+		}
+		w.measure(ctx, name+":"+port, some)
+	}
+}
+
+// measure notes the start or the end of an outage. It forgets a Service or port that was deleted.
+func (w *Watcher) measure(ctx context.Context, name string, all map[string][]Endpoint) {
 	deleted := len(all) == 0 && IsDeleted(ctx, w.client, name)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if deleted {
-		maps.DeleteFunc(w.services, func(other string, _ *service) bool { return strings.HasPrefix(other+":", name+":") })
+		delete(w.services, name)
 		return
 	}
-	_, known := w.services[name]
-	s := w.measure(name, all)
-	if !known {
-		s.ports = partialPorts(s.endpoints())
-	}
-	for _, port := range s.ports {
-		w.measure(name+":"+port, map[string][]Endpoint{"": withPort(s.endpoints(), port)})
-	}
-}
-
-// measure notes the start or the end of an outage.
-func (w *Watcher) measure(name string, all map[string][]Endpoint) *service {
 	if w.services[name] == nil {
 		w.services[name] = &service{guards: map[string]bool{}}
 	}
@@ -196,7 +197,6 @@ func (w *Watcher) measure(name string, all map[string][]Endpoint) *service {
 		s.down, s.since = s.down+time.Since(s.since), time.Time{}
 	}
 	s.up = up
-	return s
 }
 
 // AllNodes selects every Service in Guard and Failed.
