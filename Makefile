@@ -164,7 +164,7 @@ test-packages: needs-test-packages build ## install kinstall from its .deb and w
 
 .PHONY: test-distributions
 test-distributions: export KINSTALL_TESTS = distributions
-test-distributions: needs-test-distributions build ## test a cluster on Debian 12, Debian 13, and imitations of Rocky Linux 9 and Ubuntu 26.04 (20 minutes)
+test-distributions: needs-test-distributions build ## test a cluster on Debian 12, Debian 13, and imitations of Rocky Linux 9 and Ubuntu 26.04, and patching with dnf (20 minutes)
 	$(E2E) -run '^(TestDistributions.*|TestDocumentedPrograms)$$' ./e2e
 
 .PHONY: test-states
