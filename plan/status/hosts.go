@@ -81,8 +81,7 @@ type trouble struct{ text, hint string }
 func programsInTrouble(d *plan.Delta) map[process]trouble {
 	found := map[process]trouble{}
 	for _, item := range d.Items {
-		name, text := "", ""
-		hint := item.Change.Hint
+		var name, text, hint string
 		switch r := item.Step.Resource.(type) {
 		case resource.Unit:
 			unit, err := d.Observed.Facts(item.Step.Host).Unit(r.Name)
@@ -91,7 +90,7 @@ func programsInTrouble(d *plan.Delta) map[process]trouble {
 			}
 			if name, text = r.Name, unit.Trouble(); text == "" && !unit.Running() && !unit.Starting() {
 				if text = "is " + unit.ActiveState; r.Name != etcdUnit { // etcd may have stopped for lack of data
-					hint = cmp.Or(hint, "`kinstall apply "+d.Plan.Inventory.Path+"` starts it")
+					hint = "`kinstall apply " + d.Plan.Inventory.Path + "` starts it"
 				}
 			} else if text != "" && item.Change.Hint == "" && r.Name != etcdUnit {
 				text = withOutput(text, d.Observed.Facts(item.Step.Host), r.Name)
@@ -104,7 +103,7 @@ func programsInTrouble(d *plan.Delta) map[process]trouble {
 			name, text = r.Name, pod.Trouble()
 		}
 		if text != "" && started(d, item) {
-			found[process{item.Step.Host, name}] = trouble{name + " " + text, hint}
+			found[process{item.Step.Host, name}] = trouble{name + " " + text, cmp.Or(item.Change.Hint, hint)}
 		}
 	}
 	return found

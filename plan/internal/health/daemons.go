@@ -27,29 +27,32 @@ func hungDaemonsQuery(inv *inventory.Inventory) fact.Query {
 	return fact.Query{Kind: fact.KindCondition, Name: HungDaemonsQuery, Script: hungDaemonsScript, Args: args}
 }
 
-// daemons restarts the daemons of nodes that run, but don't work.
+// daemons restarts each kubelet and kube-proxy that runs, but does not work.
 func (j *judge) daemons() {
 	for _, host := range j.Plan.HostNames {
 		facts := j.Observed.Facts(host)
 		hung, _ := facts.Condition(HungDaemonsQuery)
 		for _, unit := range slices.Sorted(slices.Values(hung)) {
-			j.restartDaemon("daemon-hangs", host, unit, "does not answer its health check")
+			j.restartIfSettled("daemon-hangs", host, unit, "does not answer its health check")
 		}
 		view, _ := facts.PodView(component.CheckPods)
 		if view.API == fact.Silent && slices.Contains(view.Evidence, "no-rules") && j.Plan.Inventory.KubeProxy.Mode != component.ProxyIPVS && j.hasReconnected(host) {
-			j.restartDaemon("service-rules-missing", host, layout.KubeProxyUnit, "has lost its rules for Services")
+			j.restartIfSettled("service-rules-missing", host, layout.KubeProxyUnit, "has lost its rules for Services")
 		}
 	}
 }
 
-// restartDaemon reports the defect of a unit that has had time to start, and plans its restart.
-func (j *judge) restartDaemon(code, host, name, defect string) {
-	if unit, _ := j.Observed.Facts(host).Unit(name); !unit.Running() || unit.Age < fact.Settling {
-		return
+// restartIfSettled reports the defect of a unit that has had time to start, and plans its restart.
+func (j *judge) restartIfSettled(code, host, name, defect string) {
+	if unit, _ := j.Observed.Facts(host).Unit(name); unit.Running() && unit.Age >= fact.Settling {
+		j.restartUnit(code, host, name, name+" runs, but "+defect, defect)
 	}
-	summary := name + " runs, but " + defect
+}
+
+// restartUnit reports a finding that a restart repairs, and plans that restart if it is allowed.
+func (j *judge) restartUnit(code, host, name, summary, defect string) {
 	if item := j.restart(model.NewStepID(host, layout.UnitID(name)), "restart: it "+defect); item != nil {
-		j.reportRepair(code, host, summary, item, fmt.Sprintf("restarts it. To find the cause first: `journalctl -u %s` on the node", name))
+		j.reportRepair(code, host, summary, item, fmt.Sprintf("restarts %s. To find the cause first: `journalctl -u %[1]s` on the node", name))
 	} else {
 		j.report(code, host, summary, fmt.Sprintf("read `journalctl -u %s` on the node, and run `systemctl restart %[1]s`", name))
 	}

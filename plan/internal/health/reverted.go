@@ -111,12 +111,7 @@ func (j *judge) stalledKubelets() {
 				continue
 			}
 			reported[pod.Node] = true
-			summary := fmt.Sprintf(format, pod.Name)
-			if item := j.restart(model.NewStepID(pod.Node, layout.UnitID(layout.KubeletUnit)), "restart: it does not receive the changes of its pods"); item != nil {
-				j.reportRepair("kubelet-stalled", pod.Node, summary, item, "restarts the kubelet. To find the cause first: `journalctl -u kubelet` on the node")
-			} else {
-				j.report("kubelet-stalled", pod.Node, summary, "read `journalctl -u kubelet` on the node, and run `systemctl restart kubelet`")
-			}
+			j.restartUnit("kubelet-stalled", pod.Node, layout.KubeletUnit, fmt.Sprintf(format, pod.Name), "does not receive the changes of its pods")
 		}
 	}
 	report(j.found.Unclaimed, "new pods can't start: its kubelet has not picked up pod %s for over a minute")
