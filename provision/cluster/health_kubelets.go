@@ -8,6 +8,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/kinstall/kinstall/plan/fact"
@@ -16,6 +18,9 @@ import (
 
 // watchDelay is how long a healthy kubelet may take to see a change.
 const watchDelay = 2 * time.Second
+
+// kubeletBinding authorizes the API servers at the kubelets. A plan reports it if it is missing.
+const kubeletBinding = "kinstall:apiserver-kubelet-client"
 
 func (h *healthCheck) disputed(pod *corev1.Pod) fact.DisputedPod {
 	since := pod.CreationTimestamp.Time
@@ -40,6 +45,10 @@ func (h *healthCheck) unclaimedPods(pending []corev1.Pod) {
 // forgottenPods compares the pods of some kubelets with the API's. If etcd goes back in time, the
 // kubelets' watches stay open and receive nothing, so their pods are evidence of the lost data.
 func (h *healthCheck) forgottenPods(ctx context.Context) error {
+	// A kubelet caches a denial for 30 s, which would break "kubectl logs" after the apply that creates the binding.
+	if _, err := h.metadata.Resource(rbacv1.SchemeGroupVersion.WithResource("clusterrolebindings")).Get(ctx, kubeletBinding, metav1.GetOptions{}); apierrors.IsNotFound(err) {
+		return nil
+	}
 	nodes, err := h.nodes.List(ctx, metav1.ListOptions{Limit: sampledNodes})
 	if err != nil {
 		return err

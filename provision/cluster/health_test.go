@@ -222,3 +222,17 @@ func TestInconclusive(t *testing.T) {
 		})
 	}
 }
+
+func TestKubeletsAreAskedOnlyWithTheirBinding(t *testing.T) {
+	for binding, want := range map[string]bool{"404 not found": false, "{apiVersion: meta.k8s.io/v1, kind: PartialObjectMetadata}": true} {
+		api, ca := healthyAPI(), newTestCA(t)
+		api[kubeletBinding], api["nodes"] = binding, "[{metadata: {name: a}, status: {conditions: [{type: Ready, status: 'True'}]}}]"
+		var asked atomic.Bool
+		mux := http.NewServeMux()
+		mux.Handle("/", api.serve(t))
+		mux.HandleFunc("/api/v1/nodes/a/proxy/", func(http.ResponseWriter, *http.Request) { asked.Store(true) })
+		if _, err := newClient(t, ca, serve(t, ca, mux, "kubernetes.default.svc")).Health(testContext(t), false); err != nil || asked.Load() != want {
+			t.Errorf("%s: the kubelet was asked: %t; error: %v", binding, asked.Load(), err)
+		}
+	}
+}
