@@ -1,6 +1,7 @@
 package fact
 
 import (
+	"slices"
 	"strings"
 	"time"
 )
@@ -62,6 +63,13 @@ type NodePod struct {
 	Budget string
 	// Refusal says why that budget forbids the eviction.
 	Refusal EvictionRefusal
+	// IgnoresCordon is true if the pod's replacement can start on the cordoned node.
+	IgnoresCordon bool
+}
+
+// Drained reports whether a node is cordoned, and has only pods that would return after an eviction.
+func (n Node) Drained() bool {
+	return n.Unschedulable && !slices.ContainsFunc(n.Pods, func(pod NodePod) bool { return !pod.IgnoresCordon })
 }
 
 // EvictionRefusal is a reason for which the eviction API refuses to evict a pod.

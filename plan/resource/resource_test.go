@@ -553,6 +553,14 @@ func TestNodeDiff(t *testing.T) {
 			fields:  []resource.Field{{Name: "unschedulable", After: "true"}, {Name: "pod", Before: "default/web"}}},
 		{name: "cordoned", r: cordoned, answers: good(marked(resource.CordonForState)), want: resource.NoOp},
 		{name: "drained", r: drained, answers: good(marked(resource.CordonForState)), want: resource.NoOp},
+		{name: "drained by somebody else, and a pod has returned", r: drained, want: resource.NoOp,
+			answers: good(func(f *fact.Node) {
+				f.Unschedulable, f.Pods = true, []fact.NodePod{{Name: "agent", IgnoresCordon: true}}
+			})},
+		{name: "a further drain also evicts a pod that has returned", r: drained, want: resource.Update, reasons: because(resource.Intent, "drain: 2 pods would be evicted"),
+			answers: good(func(f *fact.Node) {
+				f.Unschedulable, f.Pods = true, []fact.NodePod{{Name: "agent", IgnoresCordon: true}, {Name: "web"}}
+			})},
 		{name: "cordoned by somebody else", r: n, answers: good(func(f *fact.Node) { f.Unschedulable = true }), want: resource.NoOp},
 		{name: "cordoned by somebody else, as wanted", r: cordoned, answers: good(func(f *fact.Node) { f.Unschedulable = true }), want: resource.NoOp},
 		{name: "uncordon", r: n, answers: good(marked(resource.CordonForState)), want: resource.Update,

@@ -18,7 +18,6 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/panics"
-	"github.com/kinstall/kinstall/plan/resource"
 )
 
 const (
@@ -110,8 +109,9 @@ func NamesItsNode(pod *corev1.Pod) bool {
 func podFact(pod *corev1.Pod) fact.NodePod {
 	return fact.NodePod{
 		Namespace: pod.Namespace, Name: pod.Name,
-		Bare:     metav1.GetControllerOf(pod) == nil,
-		EmptyDir: slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.EmptyDir != nil }),
+		IgnoresCordon: toleratesCordon(pod) || NamesItsNode(pod),
+		Bare:          metav1.GetControllerOf(pod) == nil,
+		EmptyDir:      slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.EmptyDir != nil }),
 		HostPort: slices.ContainsFunc(slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers), func(c corev1.Container) bool {
 			return slices.ContainsFunc(c.Ports, func(p corev1.ContainerPort) bool { return p.HostPort != 0 })
 		}),
@@ -130,8 +130,7 @@ func (c *Client) podsOn(ctx context.Context, node string) ([]corev1.Pod, error) 
 	return list.Items, nil
 }
 
-// observePods sets a node's Pods and Networked. Both omit the pods that are already terminating. On a
-// cordoned node, Pods also omits those that return despite the cordon.
+// observePods sets a node's Pods and Networked. Both omit the pods that are already terminating.
 func (c *Client) observePods(ctx context.Context, name string, node *fact.Node) error {
 	pods, err := c.podsOn(ctx, name)
 	for i := range pods {
@@ -139,8 +138,7 @@ func (c *Client) observePods(ctx context.Context, name string, node *fact.Node) 
 		if pod.DeletionTimestamp != nil || terminated(pod) {
 			continue
 		}
-		returned := node.Unschedulable && toleratesCordon(pod) || node.Cordon == resource.CordonForState && NamesItsNode(pod)
-		if evictable(pod) && !returned {
+		if evictable(pod) {
 			node.Pods = append(node.Pods, podFact(pod))
 		}
 		if !pod.Spec.HostNetwork {
@@ -233,7 +231,7 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 			d.first[pod.UID] = true
 		}
 	}
-	pods = slices.DeleteFunc(pods, func(pod corev1.Pod) bool { return !d.first[pod.UID] && (toleratesCordon(&pod) || NamesItsNode(&pod)) })
+	pods = slices.DeleteFunc(pods, func(pod corev1.Pod) bool { return !d.first[pod.UID] && podFact(&pod).IgnoresCordon })
 	var bare []string
 	for i := range pods {
 		if pod := podFact(&pods[i]); pod.Bare && pods[i].DeletionTimestamp == nil {

@@ -339,7 +339,7 @@ func TestObserveEvictedPods(t *testing.T) {
 		}
 		return node
 	}
-	agent, byHand, web := fact.NodePod{Namespace: "default", Name: "agent"}, fact.NodePod{Namespace: "default", Name: "by-hand", Bare: true}, fact.NodePod{Namespace: "default", Name: "web", EmptyDir: true, Budget: "keep"}
+	agent, byHand, web := fact.NodePod{Namespace: "default", Name: "agent", IgnoresCordon: true}, fact.NodePod{Namespace: "default", Name: "by-hand", Bare: true}, fact.NodePod{Namespace: "default", Name: "web", EmptyDir: true, Budget: "keep"}
 	if diff := cmp.Diff([]fact.NodePod{agent, byHand, web}, look(true).Pods); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
@@ -349,9 +349,9 @@ func TestObserveEvictedPods(t *testing.T) {
 	if got := look(true).Networked; len(got) != 4 || got[2] != (fact.NodePod{Namespace: "default", Name: "ingress", HostPort: true}) {
 		t.Errorf("on the pod network: %+v", got)
 	}
-	// On a cordoned node, the pod "agent" is omitted because it tolerates the cordon.
+	// A drain of a cordoned node also evicts the pod that tolerates the cordon.
 	api.node.Spec.Unschedulable = true
-	if diff := cmp.Diff([]fact.NodePod{byHand, web}, look(true).Pods); diff != "" {
+	if diff := cmp.Diff([]fact.NodePod{agent, byHand, web}, look(true).Pods); diff != "" {
 		t.Errorf("cordoned (-want +got):\n%s", diff)
 	}
 }

@@ -29,7 +29,11 @@ func CheckDrains(p *model.Index, observed model.Observed) []model.Problem {
 func drained(p *model.Index, observed model.Observed) []resource.Node {
 	var nodes []resource.Node
 	for i := range p.Steps {
-		if node, ok := p.Steps[i].Resource.(resource.Node); ok && (node.Schedule == resource.Drained || p.DrainsForUpgrade(observed, node.Name)) {
+		node, ok := p.Steps[i].Resource.(resource.Node)
+		if !ok {
+			continue
+		}
+		if found, _ := observed.Cluster.Node(node.Name); node.Schedule == resource.Drained && !found.Drained() || p.DrainsForUpgrade(observed, node.Name) {
 			nodes = append(nodes, node)
 		}
 	}
