@@ -96,6 +96,9 @@ func operatorFirst(nodes []Node) {
 // If the file is written in the unit's Turn, the Turn and the package wait for each other. The edge
 // from the package to the Turn can be removed, because the package is already installed when a
 // rolling update runs.
+//
+// A cycle can also pass through a gate. An API server waits for etcd's gate, and repairs the CA file
+// that an unchanged etcd member waits for.
 func (d *Delta) breakCycles(nodes []Node) {
 	for i := range nodes {
 		if nodes[i].Turn == nil || len(nodes[i].Turn.Parts) == 0 {
@@ -106,7 +109,7 @@ func (d *Delta) breakCycles(nodes []Node) {
 		var visit func(j int)
 		visit = func(j int) {
 			for _, before := range nodes[j].After {
-				if !seen[before] && nodes[before].Items[0].Step.Host == host {
+				if on := nodes[before].Items[0].Step.Host; (on == host || on == Cluster) && !seen[before] {
 					seen[before] = true
 					visit(before)
 				}

@@ -9,7 +9,9 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/kinstall/kinstall/plan/internal/keys"
 	"github.com/kinstall/kinstall/plan/internal/plantest"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // collectLess makes garbage collections rarer during one test. A simulation allocates a lot and
@@ -166,5 +168,25 @@ func TestProxyIsRolledBack(t *testing.T) {
 				rt.Fatalf("failed: %v; left: %v", r.Failed, left)
 			}
 		})
+	}
+}
+
+// Several services read the same CA file. Its repair must not block a change of only one of them.
+func TestDriftOfSharedFilesWithAChange(t *testing.T) {
+	plantest.Seeded(t)
+	plantest.UnlessSaid(t, "rapid.checks", "1")
+	for _, component := range plantest.Flagged {
+		t.Run(component, rapid.MakeCheck(func(rt *rapid.T) {
+			w, d := plantest.SimulatedCluster(t, rt)
+			for name, host := range w.Hosts {
+				for _, path := range keys.TrustFiles {
+					if file := host.Files[path]; file.Exists {
+						w.Write(name, path, append(slices.Clone(file.Content), '\n'), resource.AuthorityFile{}.Own())
+					}
+				}
+			}
+			d.Args[component] = "2"
+			w.Converge(rt, plantest.CompileWith(t, plantest.LoadDraft(t, d), plantest.ModelCA()), "")
+		}))
 	}
 }
