@@ -2,11 +2,15 @@ package e2e
 
 import (
 	"encoding/json"
+	"fmt"
+	"os"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/kinstall/kinstall/e2e/components"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/render"
 )
 
@@ -191,5 +195,52 @@ func TestOperationsHostHints(t *testing.T) {
 			w.mustKubectl(t, "get", "configmap/precious")
 			w.reports(t)
 		}},
+		{"the passphrase is lost", func(t *testing.T) {
+			add(t, "pki {\n  encryption {}\n}")
+			w.put(t, "lost", []byte("correct horse\n"), 0o600)
+			w.put(t, "new", []byte("another horse\n"), 0o600)
+			w.apply(t, "-passphrase-file", "lost")
+			recoverySays(t, w.run(t, "plan", "-passphrase-file", "new", w.inventory), "move the pki directory away and run `kinstall recover`")
+			w.shell(t, "mv pki pki.lost")
+			w.mustRun(t, "recover", "-passphrase-file", "new", w.inventory)
+			w.unchanged(t, "-passphrase-file", "new")
+		}},
 	})
+}
+
+// TestOperationsDowngradeHint follows both ways out of a refused downgrade.
+func TestOperationsDowngradeHint(t *testing.T) {
+	partOf(t, "operations")
+	buildPrevious(t)
+	w := newWorld(t, "e2e-downgrade-hint", kubernetes("host-hints")...)
+	for _, host := range []string{"wudang", "huashan", "kunlun"} {
+		_, rest := w.without(t, host)
+		w.write(t, rest)
+	}
+	current := components.Default().Kubernetes
+	w.edit(t, `"control-plane"]`, `"control-plane", "worker"]`)
+	newer := string(must(os.ReadFile(w.inventory))) + fmt.Sprintf("etcd { version = %q }\n", components.Previous().Etcd)
+	older := strings.Replace(newer, current, components.PreviousKubernetes, 1)
+	newer += fmt.Sprintf("api_server { args = { min-compatibility-version = %q } }\n", inventory.MinorOf(current))
+
+	w.write(t, older)
+	w.apply(t)
+	w.mustKubectl(t, "create", "configmap", "precious")
+	w.mustRun(t, "backup", w.inventory, "-clear", "-out", "wuxia.backup")
+	w.write(t, newer)
+	w.apply(t)
+	w.write(t, older)
+	etcdSays(t, w.hintOf(t, "kubernetes-downgrade"), "in the cluster block again, or restore a backup")
+	w.write(t, newer)
+	w.unchanged(t)
+
+	if err := w.lab.Stop(t.Context(), "shaolin"); err != nil {
+		t.Fatal(err)
+	}
+	w.write(t, strings.NewReplacer("shaolin", "wudang", "10.88.0.11", "10.88.0.12").Replace(older))
+	w.mustRun(t, "restore", w.inventory, "wuxia.backup", "-yes")
+	w.kubeconfig = ""
+	w.mustKubectl(t, "get", "configmap/precious")
+	etcdSays(t, w.mustKubectl(t, "get", "--raw", "/version"), components.PreviousKubernetes)
+	w.reports(t)
 }
