@@ -176,7 +176,7 @@ func TestDriftOfSharedFilesWithAChange(t *testing.T) {
 	plantest.Seeded(t)
 	plantest.UnlessSaid(t, "rapid.checks", "1")
 	for _, component := range plantest.Flagged {
-		t.Run(component, rapid.MakeCheck(func(rt *rapid.T) {
+		rapid.Check(t, func(rt *rapid.T) {
 			w, d := plantest.SimulatedCluster(t, rt)
 			for name, host := range w.Hosts {
 				for _, path := range keys.TrustFiles {
@@ -187,6 +187,6 @@ func TestDriftOfSharedFilesWithAChange(t *testing.T) {
 			}
 			d.Args[component] = "2"
 			w.Converge(rt, plantest.CompileWith(t, plantest.LoadDraft(t, d), plantest.ModelCA()), "")
-		}))
+		})
 	}
 }
