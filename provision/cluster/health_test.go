@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"path"
 	"regexp"
 	"strings"
@@ -224,6 +225,9 @@ func TestInconclusive(t *testing.T) {
 }
 
 func TestKubeletsAreAskedOnlyWithTheirBinding(t *testing.T) {
+	if text, err := os.ReadFile("../../templates/objects/apiserver-kubelet-client.yaml"); !strings.Contains(string(text), "name: "+kubeletBinding+"\n") {
+		t.Fatalf("the template has no binding %s: %v", kubeletBinding, err)
+	}
 	for binding, want := range map[string]bool{"404 not found": false, "{apiVersion: meta.k8s.io/v1, kind: PartialObjectMetadata}": true} {
 		api, ca := healthyAPI(), newTestCA(t)
 		api[kubeletBinding], api["nodes"] = binding, "[{metadata: {name: a}, status: {conditions: [{type: Ready, status: 'True'}]}}]"
