@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/kinstall/kinstall/plan/internal/model"
@@ -54,6 +55,7 @@ func (d *Delta) Graph() []Node {
 		at[id] = len(nodes)
 		nodes = append(nodes, node)
 	}
+	readers := map[int][]int{} // for each Turn's node, the other nodes that wait for one of its parts
 	for i := range nodes {
 		node := &nodes[i]
 		for _, item := range node.Items {
@@ -63,11 +65,14 @@ func (d *Delta) Graph() []Node {
 					node.Blocked = true
 				case j != i && !slices.Contains(node.After, j):
 					node.After = append(node.After, j)
+					if owner[before] != nil {
+						readers[j] = append(readers[j], i)
+					}
 				}
 			}
 		}
 	}
-	d.breakCycles(nodes)
+	breakCycles(nodes, readers)
 	operatorFirst(nodes)
 	return nodes
 }
@@ -99,11 +104,11 @@ func operatorFirst(nodes []Node) {
 //
 // A cycle can also pass through a gate. An API server waits for etcd's gate, and repairs the CA file
 // that an unchanged etcd member waits for.
-func (d *Delta) breakCycles(nodes []Node) {
-	for i := range nodes {
-		if nodes[i].Turn == nil || len(nodes[i].Turn.Parts) == 0 {
-			continue
-		}
+//
+// Only the edge of a reader, which waits for a part, can be removed. An edge to the service itself
+// is an ordering rule, and stays.
+func breakCycles(nodes []Node, readers map[int][]int) {
+	for _, i := range slices.Sorted(maps.Keys(readers)) {
 		host := nodes[i].Items[0].Step.Host
 		seen := map[int]bool{i: true}
 		var visit func(j int)
@@ -116,8 +121,9 @@ func (d *Delta) breakCycles(nodes []Node) {
 			}
 		}
 		visit(i)
-		for j := range seen {
-			if j != i {
+		waitsForService := func(item Item) bool { return slices.Contains(item.Step.After, nodes[i].Turn.Step) }
+		for _, j := range readers[i] {
+			if seen[j] && !slices.ContainsFunc(nodes[j].Items, waitsForService) {
 				nodes[j].After = slices.DeleteFunc(nodes[j].After, func(before int) bool { return before == i })
 			}
 		}

@@ -116,18 +116,22 @@ func (u updates) findTurns() []Turn {
 	}
 	items := model.ItemsByID(u.Items)
 	dropInsOf := model.DropIns(u.Items)
-	claimed := u.inputsWithoutTurn()
+	isUp := func(step *model.Step) bool {
+		return (model.IsRunning(step.Resource, u.Observed.Facts(step.Host)) || u.startedByKubelet(*step, items)) && !ended.servedBy(step)
+	}
+	hasTurn := func(item model.Item) bool {
+		step := item.Step
+		return step.Rollout != nil && item.Change.Changes() && !u.restartsTogether(item) &&
+			model.NeedsRollingUpdate(*step, u.Observed.Facts(step.Host), isUp(step), living[step.Rollout.Group])
+	}
+	claimed := u.inputsWithoutTurn(hasTurn)
 	var turns []Turn
 	for i := range u.Items {
-		if u.Items[i].Step.Rollout == nil || !u.Items[i].Change.Changes() || u.restartsTogether(u.Items[i]) {
+		if !hasTurn(u.Items[i]) {
 			continue
 		}
 		step, change := *u.Items[i].Step, u.Items[i].Change
-		facts := u.Observed.Facts(step.Host)
-		up := (model.IsRunning(step.Resource, facts) || u.startedByKubelet(step, items)) && !ended.servedBy(&step)
-		if !model.NeedsRollingUpdate(step, facts, up, living[step.Rollout.Group]) {
-			continue
-		}
+		facts, up := u.Observed.Facts(step.Host), isUp(&step)
 		u.Items[i].Step.Rollout = u.withoutNewPeers(step, u.withOldPorts(WithoutUnreadyNode(u.View, step)))
 		turn := Turn{Step: step.ID(), Group: step.Rollout.Group, Down: !up, Unchanged: change.Action == resource.Verify}
 		inputs := slices.Concat(model.InputSteps(step.Host, resource.InputsOf(step.Resource)), dropInsOf[step.ID()])
@@ -162,14 +166,14 @@ func (u updates) findTurns() []Turn {
 }
 
 // inputsWithoutTurn returns the steps that must not become part of any Turn: the shared files, and
-// the files of services that restart without a rolling update.
+// the files of services that start or restart without a rolling update.
 //
 // Such a service may share a file, such as a CA certificate, with a second service that waits for
 // it. If the file were written in the second service's Turn, each service would wait for the other.
-func (u updates) inputsWithoutTurn() map[model.StepID]bool {
+func (u updates) inputsWithoutTurn(hasTurn func(model.Item) bool) map[model.StepID]bool {
 	ids := slices.Clone(u.Shared)
 	for _, item := range u.Items {
-		if s := item.Step; s.Rollout != nil && u.restartsTogether(item) {
+		if s := item.Step; s.Rollout != nil && (u.restartsTogether(item) || item.Change.Action == resource.Create && !hasTurn(item)) {
 			ids = append(ids, model.InputSteps(s.Host, resource.InputsOf(s.Resource))...)
 		}
 	}
