@@ -103,7 +103,8 @@ func (h *healthCheck) rejectionsInLogs(ctx context.Context, pods []corev1.Pod) e
 	for i := range pods {
 		if errs[i] != nil {
 			// A pod's status can be outdated, as after a restore. If the pod is gone (404) or its
-			// container does not run (400), there is nothing to check.
+			// container does not run (400), there is nothing to check. A missing kubeletBinding (404)
+			// is reported as drift.
 			if !apierrors.IsNotFound(errs[i]) && !apierrors.IsBadRequest(errs[i]) {
 				unread = logsError{errs[i], append(unread.nodes, pods[i].Spec.NodeName)}
 			}

@@ -22,6 +22,16 @@ const watchDelay = 2 * time.Second
 // kubeletBinding authorizes the API servers at the kubelets. A plan reports it if it is missing.
 const kubeletBinding = "kinstall:apiserver-kubelet-client"
 
+// missingKubeletBinding returns the API's NotFound error if kubeletBinding does not exist. Send no request
+// to a kubelet then: it caches the denial for 30 s, which would break "kubectl logs" after the next apply.
+func (c *Client) missingKubeletBinding(ctx context.Context) error {
+	_, err := c.metadata.Resource(rbacv1.SchemeGroupVersion.WithResource("clusterrolebindings")).Get(ctx, kubeletBinding, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return err
+	}
+	return nil
+}
+
 func (h *healthCheck) disputed(pod *corev1.Pod) fact.DisputedPod {
 	since := pod.CreationTimestamp.Time
 	if scheduled := podCondition(pod, corev1.PodScheduled).LastTransitionTime; scheduled.After(since) {
@@ -45,8 +55,7 @@ func (h *healthCheck) unclaimedPods(pending []corev1.Pod) {
 // forgottenPods compares the pods of some kubelets with the API's. If etcd goes back in time, the
 // kubelets' watches stay open and receive nothing, so their pods are evidence of the lost data.
 func (h *healthCheck) forgottenPods(ctx context.Context) error {
-	// A kubelet caches a denial for 30 s, which would break "kubectl logs" after the apply that creates the binding.
-	if _, err := h.metadata.Resource(rbacv1.SchemeGroupVersion.WithResource("clusterrolebindings")).Get(ctx, kubeletBinding, metav1.GetOptions{}); apierrors.IsNotFound(err) {
+	if h.missingKubeletBinding(ctx) != nil {
 		return nil
 	}
 	nodes, err := h.nodes.List(ctx, metav1.ListOptions{Limit: sampledNodes})

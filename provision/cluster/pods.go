@@ -221,6 +221,9 @@ func (c *Client) lastLoggedError(ctx context.Context, pod *corev1.Pod) string {
 // client certificate when it next connects to a kubelet. It then closes all of its connections to
 // kubelets, including the new one, so that request fails.
 func (c *Client) readLog(ctx context.Context, namespace, pod string, options *corev1.PodLogOptions) ([]byte, error) {
+	if err := c.missingKubeletBinding(ctx); err != nil {
+		return nil, err
+	}
 	result := c.pods.Pods(namespace).GetLogs(pod, options).Do(ctx)
 	if apierrors.IsInternalError(result.Error()) {
 		result = c.pods.Pods(namespace).GetLogs(pod, options).Do(ctx)

@@ -46,11 +46,16 @@ func TestPods(t *testing.T) {
 		return corev1.Event{InvolvedObject: corev1.ObjectReference{Name: pod}, Message: message, LastTimestamp: metav1.NewTime(time.Now().Add(-ago))}
 	}
 	pods := []corev1.Pod{pod("a", "emei", well)}
-	asked := []string{}
+	const binding = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/" + kubeletBinding
+	asked, authorized := []string{}, true
 	ca := newTestCA(t)
 	client := newClient(t, ca, serve(t, ca, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked = append(asked, strings.TrimPrefix(r.URL.Path, "/api/v1/namespaces/kube-system/"))
 		switch {
+		case r.URL.Path == binding && authorized:
+			respond(w, http.StatusOK, metav1.PartialObjectMetadata{TypeMeta: metav1.TypeMeta{Kind: "PartialObjectMetadata", APIVersion: "meta.k8s.io/v1"}})
+		case r.URL.Path == binding:
+			respondStatus(w, http.StatusNotFound, metav1.StatusReasonNotFound, "no such binding")
 		case strings.HasSuffix(r.URL.Path, "/log"):
 			_, _ = w.Write([]byte("[INFO] plugin/reload: Running\n[FATAL] plugin/loop: Loop detected\n"))
 		case strings.HasSuffix(r.URL.Path, "/events"):
@@ -82,5 +87,10 @@ func TestPods(t *testing.T) {
 	check([]fact.ClusterPod{
 		a, {Name: "b", Node: "huashan", Address: "10.244.2.2", Trouble: "crashes: [FATAL] plugin/loop: Loop detected"},
 		{Name: "c", Node: "shaolin", Trouble: `plugin type="calico" failed (add): x`}, {Name: "d", Node: "wudang", Trouble: "0/4 nodes are available"}, {Name: "f", Node: "young", Address: "10.244.1.2"},
-	}, "pods", "events", "pods/b/log")
+	}, "pods", "events", binding, "pods/b/log")
+
+	authorized, asked = false, nil
+	if _, err := client.readLog(testContext(t), "kube-system", "b", &corev1.PodLogOptions{}); err == nil || !cmp.Equal(asked, []string{binding}) {
+		t.Errorf("without the kubelets' binding: requests %q, error %v", asked, err)
+	}
 }
