@@ -68,6 +68,7 @@ type NodePod struct {
 }
 
 // Drained reports whether a node is cordoned, and has only pods that would return after an eviction.
+// The state "drained" evicts nothing from such a node.
 func (n Node) Drained() bool {
 	return n.Unschedulable && !slices.ContainsFunc(n.Pods, func(pod NodePod) bool { return !pod.IgnoresCordon })
 }

@@ -68,7 +68,7 @@ func (n Node) schedules(change *Change, found fact.Node) {
 		change.Fields = append(change.Fields, Field{Name: "annotation", Before: mark(was)})
 		change.because(Drift, "kinstall cordoned the node, but it was uncordoned on the cluster")
 	}
-	if n.Schedule == Drained && (len(change.Reasons) > 0 || !found.Drained()) { // any change of the node drains it again
+	if n.Schedule == Drained && !found.Drained() {
 		change.evict(found.Pods)
 	}
 }

@@ -15,7 +15,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/panics"
 )
@@ -92,9 +94,7 @@ func terminated(pod *corev1.Pod) bool {
 // evicted, its replacement may be scheduled on the same node.
 func toleratesCordon(pod *corev1.Pod) bool {
 	taint := corev1.Taint{Key: corev1.TaintNodeUnschedulable, Effect: corev1.TaintEffectNoSchedule}
-	return slices.ContainsFunc(pod.Spec.Tolerations, func(t corev1.Toleration) bool {
-		return (t.Effect == "" || t.Effect == taint.Effect) && (t.Key == taint.Key || t.Key == "" && t.Operator == corev1.TolerationOpExists)
-	})
+	return slices.ContainsFunc(pod.Spec.Tolerations, func(t corev1.Toleration) bool { return t.ToleratesTaint(klog.Logger{}, &taint, false) })
 }
 
 // NamesItsNode reports whether a pod's controller has set its nodeName, which bypasses the scheduler
@@ -273,13 +273,19 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 		return false, ctx.Err() // keep the result of the last complete poll
 	}
 	d.waiting, d.budget, d.kept = nil, slices.Contains(budgets, true), kept
+	var terminating []string
 	for i, pod := range pods {
-		if reasons[i] != "" {
-			d.waiting = append(d.waiting, pod.Namespace+"/"+pod.Name+": "+reasons[i])
+		if line := pod.Namespace + "/" + pod.Name + ": " + reasons[i]; reasons[i] == terminatingReason {
+			terminating = append(terminating, line)
+		} else if reasons[i] != "" {
+			d.waiting = append(d.waiting, line)
 		}
 	}
-	if len(d.waiting) > 0 {
-		d.report("waiting for " + few(d.waiting, "; "))
+	d.waiting = append(d.waiting, terminating...) // the blocked pods come first, because messages name only a few pods
+	if others := len(d.waiting) - 1; others > 0 {
+		d.report("waiting for " + d.waiting[0] + " (and " + english.Count(others, "other pod") + ")")
+	} else if others == 0 {
+		d.report("waiting for " + d.waiting[0])
 	}
 	return false, err
 }

@@ -461,3 +461,27 @@ func TestApplyNodeSchedules(t *testing.T) {
 		}
 	}
 }
+
+// A node has up to hundreds of pods, and the terminating ones must not hide the one that is blocked.
+func TestDrainNamesTheBlockedPodFirst(t *testing.T) {
+	ca := newTestCA(t)
+	api := &podServer{pods: []corev1.Pod{pod("web-1", "ReplicaSet")}}
+	for _, name := range []string{"a", "b", "c", "d", "e", "f"} {
+		api.pods = append(api.pods, pod(name, "ReplicaSet", func(p *corev1.Pod) { p.DeletionTimestamp = new(metav1.Now()) }))
+	}
+	api.onEvict = func(*podServer, *corev1.Pod) *metav1.Status {
+		return budget("The disruption budget web needs 2 healthy pods")
+	}
+	client := newClient(t, ca, serve(t, ca, api, "kubernetes.default.svc"))
+	ctx, cancel := context.WithCancel(testContext(t))
+	defer cancel()
+	said := ""
+	err := client.Drain(ctx, "emei", func(text string) { said = text; cancel() })
+	const blocked = "default/web-1: the disruption budget web needs 2 healthy pods"
+	if want := "waiting for " + blocked + " (and 6 other pods)"; said != want {
+		t.Errorf("got the progress %q, want %q", said, want)
+	}
+	if err == nil || !strings.Contains(err.Error(), "it waited for "+blocked) {
+		t.Errorf("got the error %v", err)
+	}
+}

@@ -75,7 +75,7 @@ func (d *Delta) clearedEtcdData() []model.DestructiveChange {
 func (d *Delta) EvictedEmptyDirs() []model.DestructiveChange {
 	var nodes, pods []string
 	for _, item := range d.Items {
-		name := drainedNode(item)
+		name := d.drainedNode(item)
 		if name == "" || slices.Contains(nodes, name) {
 			continue
 		}
@@ -96,7 +96,7 @@ func (d *Delta) EvictedEmptyDirs() []model.DestructiveChange {
 }
 
 // drainedNode returns the node that an item drains, or "".
-func drainedNode(item model.Item) string {
+func (d *Delta) drainedNode(item model.Item) string {
 	if !item.Change.Changes() {
 		return ""
 	}
@@ -104,7 +104,7 @@ func drainedNode(item model.Item) string {
 	case resource.Drain:
 		return r.Node
 	case resource.Node:
-		if r.Schedule == resource.Drained {
+		if found, _ := d.Observed.Cluster.Node(r.Name); r.Schedule == resource.Drained && !found.Drained() {
 			return r.Name
 		}
 	}

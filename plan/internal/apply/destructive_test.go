@@ -1,6 +1,7 @@
 package apply_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -167,5 +168,26 @@ func TestInterruptedLeases(t *testing.T) {
 		if diff := cmp.Diff(tt.want, got); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
+	}
+}
+
+// A pod that ignores the cordon returns after each eviction, so a drained node is not drained again.
+func TestDrainedNodeWithAReturnedPod(t *testing.T) {
+	a := plantest.NewCA(t)
+	drained := func(inv *inventory.Inventory) { inv.Hosts[3].State = inventory.StateDrained }
+	p := plantest.LabWith(t, a, drained, plantest.WorkerZone("north"))
+	observed := plantest.Installed(t, p, a)
+	observed.Cluster.Put(fact.Key{Kind: fact.KindNode, Name: "huashan"}, fact.Node{Exists: true, Ready: true, Unschedulable: true, Cordon: resource.CordonForState,
+		Pods: []fact.NodePod{{Namespace: "shop", Name: "agent", EmptyDir: true, IgnoresCordon: true}}})
+	if slices.ContainsFunc(p.LaterQueries(observed), func(q fact.Query) bool { return q.Kind == fact.KindPlacement }) {
+		t.Error("the plan reads all pods")
+	}
+	d := p.Diff(observed)
+	change := plantest.ItemsOf(d)[plan.NewStepID(plan.Cluster, resource.Node{Name: "huashan"}.ID())].Change
+	if change.Action != resource.Update || slices.ContainsFunc(change.Fields, func(f resource.Field) bool { return f.Name == "pod" }) {
+		t.Errorf("want an update of the labels and no eviction, got %+v", change)
+	}
+	if destructive := d.Destructive(); len(destructive) > 0 {
+		t.Errorf("destructive changes: %v", destructive)
 	}
 }

@@ -20,7 +20,7 @@ func (Ordinary) LaterQueries(v model.View) []fact.Query {
 	queries := upgrade.Queries(v.Plan, v.Observed)
 	hasPods := func(name string) bool {
 		node, _ := v.Observed.Cluster.Node(name) // only a node that will be drained lists its pods
-		return len(node.Pods) > 0
+		return len(node.Pods) > 0 && !node.Drained()
 	}
 	if slices.ContainsFunc(queries, func(q fact.Query) bool { return q.Pods }) || slices.ContainsFunc(v.Plan.Hosts(), hasPods) ||
 		slices.ContainsFunc(v.Leaving, func(l model.Departure) bool {
@@ -39,7 +39,7 @@ func (d *Delta) maintenance() [][]workload.Maintenance {
 	for _, item := range d.Items {
 		if removal, ok := item.Step.Resource.(resource.Drain); ok {
 			final = append(final, workload.Maintenance{Node: removal.Node, Verb: "is removed", Drain: true, Final: true, Rest: workload.Stop})
-		} else if node := drainedNode(item); node != "" && item.Step.Rollout == nil {
+		} else if node := d.drainedNode(item); node != "" && item.Step.Rollout == nil {
 			final = append(final, workload.Maintenance{Node: node, Verb: "is drained", Drain: true, Final: true})
 		}
 	}
@@ -142,7 +142,7 @@ func (d *Delta) NodeChecks() []*inventory.NodeCheck {
 	switch {
 	case slices.ContainsFunc(d.Items, func(item model.Item) bool { return item.Step.Rollout != nil && item.Step.Rollout.Batch != nil }):
 		return checks
-	case !slices.ContainsFunc(d.Items, func(item model.Item) bool { return drainedNode(item) != "" && item.Step.Rollout == nil }):
+	case !slices.ContainsFunc(d.Items, func(item model.Item) bool { return d.drainedNode(item) != "" && item.Step.Rollout == nil }):
 		return nil
 	}
 	var before []*inventory.NodeCheck // the nodes stay out of service

@@ -45,22 +45,23 @@ func (ap *Appliers) Node(ctx context.Context, t *step.Task, n resource.Node) (fa
 	}
 	patching, cancel := ap.Fleet.WithTimeout(ctx, step.GateTimeout)
 	defer cancel()
-	if found, _ := ap.Delta.Observed.Cluster.Node(n.Name); !found.Exists { // a host of this name may have been forgotten
+	found, _ := ap.Delta.Observed.Cluster.Node(n.Name) // empty if the plan could not read the node
+	if !found.Exists {                                 // a host of this name may have been forgotten
 		if err := client.AllowRegistration(patching, n.Name); err != nil {
 			return fact.Record{}, err
 		}
 	}
 	t.Report("waiting for the kubelet to register")
-	if err := client.ApplyNode(patching, n); err != nil || n.Schedule != resource.Drained {
+	if err := client.ApplyNode(patching, n); err != nil || n.Schedule != resource.Drained || found.Drained() {
 		return fact.Record{}, err
 	}
-	if found, _ := ap.Delta.Observed.Cluster.Node(n.Name); len(found.Pods) > 0 {
+	if len(found.Pods) > 0 {
 		err = drain.Check(ctx, ap.Session, n.Name, inventory.CheckBefore, t.Report)
 	}
 	if err == nil {
 		err = drain.Retire(ctx, ap.Session, ap.Nodes, n.Name, t.Report)
 	}
-	if found, unknown := ap.Delta.Observed.Cluster.Node(n.Name); err != nil && (unknown != nil || !found.Unschedulable) {
+	if err != nil && !found.Unschedulable {
 		err = errors.Join(err, ap.Nodes.Uncordon(ctx, n.Name, resource.CordonForState))
 	}
 	return fact.Record{}, err
