@@ -17,6 +17,8 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/internal/clusterapply"
 	"github.com/kinstall/kinstall/provision/internal/drain"
 	"github.com/kinstall/kinstall/provision/internal/endpoints"
 	"github.com/kinstall/kinstall/provision/internal/step"
@@ -168,7 +170,9 @@ func guardedDrain(t *testing.T, w *addonWorld) {
 	defer w.kubectl(t, "delete -n kube-system leases kube-controller-manager kube-scheduler")
 	short, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 	defer cancel()
-	failsWith(t, drain.Node(short, s, drain.Cluster{Session: s}, "a", func(string) {}), "no pod was stopped")
+	err = drain.Node(short, s, drain.Cluster{Session: s}, "a", func(string) {})
+	failsWith(t, err, "no pod was stopped")
+	advisesRetry(t, err)
 	waits := 0
 	err = drain.Node(t.Context(), s, drain.Cluster{Session: s}, "a", func(text string) {
 		for message, seconds := range map[string]int{"has not renewed its Lease": 2, "has been leading for less than": 12} {
@@ -182,6 +186,45 @@ func guardedDrain(t *testing.T, w *addonWorld) {
 	if failsWith(t, err, "default/db-0: it is terminating"); waits != 2 { // no kubelet ends the pod
 		t.Errorf("the drain has waited %d times for the controllers, want 2", waits)
 	}
+	advisesRetry(t, err)
+	w.kubectl(t, "delete pod db-0 --force")
+	if err := drain.Node(t.Context(), s, drain.Cluster{Session: s}, "a", func(string) {}); err != nil {
+		t.Errorf("after the pod has ended: %v", err)
+	}
+}
+
+func advisesRetry(t *testing.T, err error) {
+	t.Helper()
+	var hinted interface{ Hint() string }
+	if !errors.As(err, &hinted) || !strings.Contains(hinted.Hint(), "run the same command again") {
+		t.Errorf("no hint in %#v", err)
+	}
+}
+
+func outageAcceptedInInventory(t *testing.T, w *addonWorld) {
+	defer w.kubectl(t, deleteServices)
+	w.readyPod(t, "db-0", "StatefulSet db", "a", "")
+	w.readyPod(t, "db-1", "StatefulSet db", "b", "")
+	w.serve(t, "primary", "db-0")
+	s, _ := w.session(t, `rollout { accept_outages = ["Service/default/primary"] }`)
+	if err := drain.AwaitOtherPods(t.Context(), s, "a", []string{"a"}, func(text string) { t.Log(text) }); err != nil {
+		t.Error(err)
+	}
+}
+
+func updateOfDrainedNode(t *testing.T, w *addonWorld) {
+	w.createObjects(t, "{apiVersion: v1, kind: Node, metadata: {name: a}, spec: {unschedulable: true}}")
+	w.readyPod(t, "agent", "StatefulSet agent", "a", "") // it sets nodeName
+	s, c := w.session(t, "")
+	node := resource.Node{Name: "a", Schedule: resource.Drained, Labels: map[string]string{"zone": "north"}}
+	s.Delta.Observed.Cluster = must[fact.Set](t)(c.Observe(t.Context(), node.Queries()))
+	appliers := clusterapply.Appliers{Session: s, Nodes: &fakeNodes{checks: &fakeChecks{}, drains: func(context.Context, string) error {
+		return errors.New("the node was drained again")
+	}}}
+	if _, err := appliers.Node(t.Context(), &step.Task{Report: func(string) {}}, node); err != nil {
+		t.Error(err)
+	}
+	w.expect(t, "north", "get node a -o jsonpath={.metadata.labels.zone}")
 }
 
 func measuredOutages(t *testing.T, w *addonWorld) {

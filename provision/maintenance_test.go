@@ -40,6 +40,8 @@ func TestMaintenanceWithAPIServer(t *testing.T) {
 		{"a pod is a Job because of its owner", ownersOfPods},
 		{"the placement says what fails with a Service", dependentsOfServices},
 		{"a drain keeps the last endpoint, and waits for the controllers", guardedDrain},
+		{"the inventory can accept an outage", outageAcceptedInInventory},
+		{"an update of a drained node evicts nothing", updateOfDrainedNode},
 		{"the outages of Services are measured", measuredOutages},
 		{"the outage of one port is measured, unless the port was deleted", measuredPorts},
 		{"the recipes fit the real CRDs", recipesOfChecks},

@@ -61,6 +61,9 @@ func (e *DrainError) Hint() string {
 	if len(e.Kept) > 0 {
 		return LastReplicaHint
 	}
+	if slices.ContainsFunc(e.Waiting, func(line string) bool { return strings.HasSuffix(line, terminatingReason) }) {
+		return "run the same command again to keep waiting; drain_timeout in the rollout block allows more time. If a pod stays terminating, check its grace period, its finalizers and its node's kubelet"
+	}
 	return ""
 }
 
@@ -273,15 +276,19 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 		return false, ctx.Err() // keep the result of the last complete poll
 	}
 	d.waiting, d.budget, d.kept = nil, slices.Contains(budgets, true), kept
-	var terminating []string
+	// Messages name only a few pods, so the pods that hold up the others come first.
+	var terminating, deferred []string
 	for i, pod := range pods {
-		if line := pod.Namespace + "/" + pod.Name + ": " + reasons[i]; reasons[i] == terminatingReason {
+		switch line := pod.Namespace + "/" + pod.Name + ": " + reasons[i]; {
+		case reasons[i] == terminatingReason:
 			terminating = append(terminating, line)
-		} else if reasons[i] != "" {
+		case strings.HasPrefix(reasons[i], deferredReason):
+			deferred = append(deferred, line)
+		case reasons[i] != "":
 			d.waiting = append(d.waiting, line)
 		}
 	}
-	d.waiting = append(d.waiting, terminating...) // the blocked pods come first, because messages name only a few pods
+	d.waiting = slices.Concat(d.waiting, terminating, deferred)
 	if others := len(d.waiting) - 1; others > 0 {
 		d.report("waiting for " + d.waiting[0] + " (and " + english.Count(others, "other pod") + ")")
 	} else if others == 0 {
@@ -290,8 +297,11 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 	return false, err
 }
 
-// terminatingReason is the wait reason for a terminating pod.
-const terminatingReason = "it is terminating"
+// The wait reasons for a terminating pod, and for a pod that is evicted after all others.
+const (
+	terminatingReason = "it is terminating"
+	deferredReason    = "the other pods may need "
+)
 
 // evict requests a pod's eviction and returns the reason to keep waiting, or "" if the pod is gone.
 // It also reports whether that reason is a disruption budget.

@@ -85,7 +85,7 @@ func (d *drain) lastReplicas(ctx context.Context, pods []corev1.Pod) (spared map
 		claims := slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil })
 		for _, s := range subjects {
 			if ready[s]--; ready[s] == 0 && !claims && d.guard.Last != nil && d.guard.Last(s) {
-				late[pod.UID] = "the other pods may need " + s
+				late[pod.UID] = deferredReason + s
 			}
 		}
 	}

@@ -224,8 +224,8 @@ func TestDrainWaitsForBudgets(t *testing.T) {
 			said := ""
 			err := client.Drain(ctx, "emei", func(text string) {
 				said = text
-				if strings.Contains(text, "other") {
-					return // this report is about the other pod, which no budget protects
+				if strings.Contains(text, "1 other pod") {
+					return // the pod that no budget protects is not gone yet
 				}
 				if !allowed {
 					giveUp(tired)
@@ -285,8 +285,8 @@ func TestDrainHint(t *testing.T) {
 		if !ok {
 			t.Fatalf("%s: Drain = %v", name, err)
 		}
-		if (failed.Hint() != "") != (refusal != nil) {
-			t.Errorf("%v: the hint is %q", err, failed.Hint())
+		if hint := failed.Hint(); hint == "" || strings.Contains(hint, "budget") != (refusal != nil) {
+			t.Errorf("%v: the hint is %q", err, hint)
 		}
 	}
 }
