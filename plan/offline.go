@@ -39,7 +39,7 @@ func (r Revision) DiffFrom(old Revision, keys *OfflineKeys) (*Delta, error) {
 	}
 	cluster.Record(old.Diff(old.observe(cluster)).Items)
 	d := r.Diff(r.observe(cluster))
-	cluster.Reword(d.Items)
+	cluster.Reword(d.Items, d.Observed.Cluster)
 	return d, nil
 }
 

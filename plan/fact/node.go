@@ -67,10 +67,14 @@ type NodePod struct {
 	IgnoresCordon bool
 }
 
+// CordonForTurn is the value of Node.Cordon during a rolling update.
+const CordonForTurn = "turn"
+
 // Drained reports whether a node is cordoned, and has only pods that would return after an eviction.
-// The state "drained" evicts nothing from such a node.
+// The state "drained" evicts nothing from such a node. A rolling update's cordon does not count,
+// because the apply removes it first.
 func (n Node) Drained() bool {
-	return n.Unschedulable && !slices.ContainsFunc(n.Pods, func(pod NodePod) bool { return !pod.IgnoresCordon })
+	return n.Unschedulable && n.Cordon != CordonForTurn && !slices.ContainsFunc(n.Pods, func(pod NodePod) bool { return !pod.IgnoresCordon })
 }
 
 // EvictionRefusal is a reason for which the eviction API refuses to evict a pod.

@@ -561,6 +561,12 @@ func TestNodeDiff(t *testing.T) {
 			answers: good(func(f *fact.Node) {
 				f.Unschedulable, f.Pods = true, []fact.NodePod{{Name: "agent", IgnoresCordon: true}, {Name: "web"}}
 			})},
+		{name: "drained after an interrupted upgrade", r: drained, want: resource.Update,
+			reasons: []resource.Reason{{Cause: resource.Intent, Text: "stays cordoned: drained in the inventory"}, {Cause: resource.Intent, Text: "drain: 1 pod would be evicted"}},
+			answers: good(func(f *fact.Node) {
+				marked(resource.CordonForTurn)(f)
+				f.Pods = []fact.NodePod{{Name: "agent", IgnoresCordon: true}}
+			})},
 		{name: "cordoned by somebody else", r: n, answers: good(func(f *fact.Node) { f.Unschedulable = true }), want: resource.NoOp},
 		{name: "cordoned by somebody else, as wanted", r: cordoned, answers: good(func(f *fact.Node) { f.Unschedulable = true }), want: resource.NoOp},
 		{name: "uncordon", r: n, answers: good(marked(resource.CordonForState)), want: resource.Update,

@@ -24,9 +24,9 @@ const CordonAnnotation = "kinstall.io/cordoned"
 
 // The values of CordonAnnotation.
 const (
-	CordonForState     = "state"     // the host's state attribute requires it
-	CordonForTurn      = "turn"      // a rolling update is in progress; uncordoned afterward
-	CordonForDeparture = "departure" // the host is being removed
+	CordonForState     = "state"            // the host's state attribute requires it
+	CordonForTurn      = fact.CordonForTurn // a rolling update is in progress; uncordoned afterward
+	CordonForDeparture = "departure"        // the host is being removed
 )
 
 // ExcludedLabel tells external load balancers not to use a node. kinstall sets it before the host goes

@@ -93,6 +93,7 @@ for name in a b; do object Pod p "spec: {containers: [{name: $name, image: i}]}"
 		"too many bytes":           {"", "copies 301 1048576", "or 300 MiB"},
 		"a newly encrypted object": {"manifest s.yaml; object Secret s >s.yaml", "encrypted a | sed \"s/Secret/'ENC[AES256_GCM,type:str]'/\" >s.yaml", "The effect of the changes is unknown."},
 		"a drain":                  {"sed -i '/^host/a state = \"cordoned\"' inventory.hcl", "sed -i s/cordoned/drained/ inventory.hcl", "its pods would be evicted"},
+		"its checks":               {`sed -i '/^host/a state = "cordoned"' inventory.hcl; printf 'rollout {\ncheck "pool" { run = "zpool status" }\n}\n' >>inventory.hcl`, "sed -i s/cordoned/drained/ inventory.hcl", "zpool status"},
 		"an architecture":          {"", "sed -i '/^host/a architecture = \"arm64\"' inventory.hcl", "must be fixed"},
 		"an image archive":         {`touch a.tar; add 'artifacts { images = { "r.example/a:1" = "a.tar" } }'`, "", "No changes."},
 		"a remote chart":           {remote, "", "assumed to stay the same: r."},

@@ -70,7 +70,7 @@ func (c *Cluster) Record(items []model.Item) {
 }
 
 // Reword corrects the changes that the lack of pods and of a history would misrepresent.
-func (c *Cluster) Reword(items []model.Item) {
+func (c *Cluster) Reword(items []model.Item, observed fact.Set) {
 	for _, item := range items {
 		for i, reason := range item.Change.Reasons {
 			if reason.Cause == resource.Drift {
@@ -78,6 +78,9 @@ func (c *Cluster) Reword(items []model.Item) {
 			}
 		}
 		if node, ok := item.Step.Resource.(resource.Node); ok && node.Schedule == resource.Drained && c.hasPods[node.Name] {
+			found, _ := observed.Node(node.Name)
+			found.Pods = []fact.NodePod{{}} // a cordoned node without pods would count as drained
+			observed.Put(fact.Key{Kind: fact.KindNode, Name: node.Name}, found)
 			item.Change.Action = resource.Update
 			item.Change.Reasons = append(item.Change.Reasons, resource.Reason{Cause: resource.Intent, Text: "drain: its pods would be evicted"})
 		}

@@ -170,6 +170,7 @@ func (u updates) findTurns() []Turn {
 //
 // Such a service may share a file, such as a CA certificate, with a second service that waits for
 // it. If the file were written in the second service's Turn, each service would wait for the other.
+// The cost is that a rollback of the second service does not restore the file.
 func (u updates) inputsWithoutTurn(hasTurn func(model.Item) bool) map[model.StepID]bool {
 	ids := slices.Clone(u.Shared)
 	for _, item := range u.Items {
