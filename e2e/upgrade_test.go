@@ -68,6 +68,11 @@ func TestUpgrade(t *testing.T) {
 	all := slices.Concat(masters, workers)
 	r := w.apply(t)
 	t.Logf("%s on five machines: %s", before, r.elapsed.Round(100*time.Millisecond))
+	// The five machines may share two processors. Their uploads would then take the processor time
+	// of the API servers, which they don't on real machines.
+	for _, host := range all {
+		w.ssh(t, host, `renice -n 10 -p "$(systemctl show -P MainPID ssh)"`)
+	}
 	w.create(t, upgradeWorkload)
 	eventually(t, 2*time.Minute, "the service has two pods", func() string {
 		if r := w.kubectl(t, "get", "deployment", "web", "-o", "jsonpath={.status.readyReplicas}"); r.stdout != "2" {

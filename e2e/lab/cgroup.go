@@ -143,6 +143,9 @@ func createCgroup(dir string, handDown bool) error {
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("create cgroup: %w", err)
 	}
+	if path.Base(dir) == cgroupName {
+		raiseWeight(dir)
+	}
 	if exists(path.Join(dir, "cgroup.controllers")) {
 		return nil // cgroup v2
 	}
@@ -162,6 +165,17 @@ func createCgroup(dir string, handDown bool) error {
 		}
 	}
 	return nil
+}
+
+// raiseWeight gives a cgroup four times the default processor weight. With the default, one busy
+// terminal session gets as much processor time as all machines together, even at the lowest priority.
+// A hierarchy without the cpu controller has neither file.
+func raiseWeight(dir string) {
+	for file, weight := range map[string]string{"cpu.shares": "4096", "cpu.weight": "400"} { // cgroup v1 and v2
+		if file = path.Join(dir, file); exists(file) {
+			_ = os.WriteFile(file, []byte(weight), 0) // the machines also run with the default
+		}
+	}
 }
 
 // cgroupPIDs returns the sorted, unique PIDs in the given cgroups and their descendants.
