@@ -124,7 +124,7 @@ test-networks: needs-test-networks build ## test each pod network, network polic
 
 .PHONY: test-changes
 test-changes: export KINSTALL_TESTS = changes
-test-changes: needs-test-changes build ## test rolling updates, rollbacks, scaling of nodes and etcd, and upgrades (75 minutes)
+test-changes: needs-test-changes build ## test rolling updates, rollbacks, scaling of nodes and etcd, and upgrades (100 minutes)
 	$(GO) test -count 1 -timeout 90m -run '^(TestSimul|TestRolloutGuarantees|TestUpgradeInterrupted|TestKeyChangesKeepDataReadable)' ./plan ./plan/internal/upgrade ./plan/keyring ./plan/rollout -rapid.checks=500 -rapid.seed=$$(date +%s)
 	$(E2E) -run '^Test(Changes.*|Members|Hosts|Upgrade)$$' ./e2e
 
