@@ -264,13 +264,15 @@ func (m *members) quorum(t *testing.T) {
 		m.ssh(t, host, "mv /var/lib/etcd/member /var/lib/etcd/kept")
 	}
 	r := m.run(t, "apply", "-yes", m.inventory)
-	if r.code != 1 || !strings.Contains(strings.Join(strings.Fields(r.stdout+r.stderr), " "), "1 of 3 etcd members are healthy; 2 are needed") {
+	// etcd exits if its periodic cleanup of old files finds no data directory. If both members have
+	// exited by now, the third one has no leader, and is not healthy either.
+	if r.code != 1 || !regexp.MustCompile(`[01] of 3 etcd members are healthy; 2 are needed`).MatchString(oneLine(r.stdout+r.stderr)) {
 		t.Errorf("two of three without data: %s", r)
 	}
 	for _, host := range []string{"wudang", "huashan"} {
 		m.ssh(t, host, "mv /var/lib/etcd/kept /var/lib/etcd/member")
 	}
-	// etcd exits if its periodic cleanup of old files finds no data directory. systemd restarts it.
+	// systemd restarts a member that has exited.
 	for _, host := range []string{"wudang", "huashan"} {
 		eventually(t, time.Minute, "etcd runs on "+host, func() string {
 			if state := m.ssh(t, host, "systemctl is-active etcd.service || true"); state != "active" {
