@@ -67,6 +67,7 @@ func TestStateReverted(t *testing.T) {
 	w.apply(t)
 	w.offline(t, w.lab.Snapshot, "shaolin", "huashan")
 	w.reports(t)
+	var restore string
 	tell(t, []chapter{
 		{"the only control-plane node", func(t *testing.T) {
 			var maps strings.Builder
@@ -76,7 +77,7 @@ func TestStateReverted(t *testing.T) {
 			w.create(t, maps.String()+webServers("Deployment", "lost", "lost", "", ""))
 			w.awaitWorkloads(t, "default", "deployment/lost")
 			w.offline(t, w.lab.Revert, "shaolin")
-			w.reports(t, "the control plane went back in time", "default/lost-")
+			restore = etcdCommand(t, w.reports(t, "the control plane went back in time", "default/lost-"), "kinstall restore")
 			w.comesForward(t)
 		}},
 		{"the same across a rotation", func(t *testing.T) {
@@ -101,6 +102,11 @@ func TestStateReverted(t *testing.T) {
 			w.offline(t, w.lab.Revert, "shaolin", "huashan")
 			w.reports(t, "shaolin, huashan: went back in time")
 			w.comesForward(t)
+		}},
+		{"the restore in the hint keeps the data", func(t *testing.T) {
+			w.mustKubectl(t, "create", "configmap", "precious")
+			w.shell(t, restore+" -yes -clear")
+			w.mustKubectl(t, "get", "configmap/precious")
 		}},
 	})
 }

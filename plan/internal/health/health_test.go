@@ -193,3 +193,21 @@ func TestHealth(t *testing.T) {
 		})
 	}
 }
+
+// A stalled kubelet may be the only sign of a reverted etcd. kube-proxy and CoreDNS then show none.
+func TestStalledKubeletAfterRestartOfEtcd(t *testing.T) {
+	p := plantest.Compile(t, plantest.Load(t, "lab"))
+	for etcdAge, want := range map[time.Duration]resource.Action{10 * time.Minute: resource.Restart, 2 * time.Hour: resource.NoOp} {
+		c := &healthCase{plan: p, o: plantest.SeenCluster(p), health: fact.Health{Unclaimed: []fact.DisputedPod{{Node: "huashan", Name: "shop/web"}}}}
+		c.put("huashan", fact.KindUnit, plan.KubeletUnit, fact.Unit{ActiveState: "active", Age: time.Hour})
+		for _, h := range p.Inventory.With(inventory.RoleEtcd) {
+			c.put(h.Name, fact.KindUnit, layout.EtcdService, fact.Unit{ActiveState: "active", Age: etcdAge})
+		}
+		items := plantest.ItemsOf(c.delta())
+		for _, id := range []plan.StepID{plan.NewStepID("huashan", layout.UnitID(layout.KubeProxyUnit)), plan.NewStepID(plan.Cluster, component.DNSDeployment)} {
+			if got := items[id].Change.Action; got != want {
+				t.Errorf("etcd started %s ago: %s: got %s, want %s", etcdAge, id, got, want)
+			}
+		}
+	}
+}

@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kinstall/kinstall/plan/fact"
@@ -29,7 +30,7 @@ func (j *judge) revertedHosts() {
 	if len(members) == 0 || !j.Plan.Inventory.Kubernetes() {
 		return
 	}
-	why := j.lostWrites(members)
+	why := j.lostWrites()
 	if why == "" && !slices.ContainsFunc(members, func(h *inventory.Host) bool { return !back[h.Name] }) {
 		why = "so did all etcd members"
 	}
@@ -37,8 +38,12 @@ func (j *judge) revertedHosts() {
 		return
 	}
 	summary := "the control plane went back in time, and running clients miss its changes: " + why
-	own := "Restart your own controllers afterwards, or run `" + model.RestoreCommand(j.Plan.Inventory, "-from", members[0].Name) + "`, which keeps the present data and makes all clients reload it"
-	if step := j.restartClients(); step != nil {
+	var names []string // restore selects the member with the newest data
+	for _, h := range members {
+		names = append(names, h.Name)
+	}
+	own := "Restart your own controllers afterwards, or run `" + model.RestoreCommand(j.Plan.Inventory, "-from", strings.Join(names, ",")) + "`, which keeps the present data and makes all clients reload it"
+	if step := j.restartClients("restart: its cache is newer than etcd's data"); step != nil {
 		j.reportRepair("etcd-reverted", model.Cluster, summary, step, "restarts the kubelets, kube-proxy and CoreDNS, which stops the pods that the API no longer has. "+own)
 	} else {
 		j.report("etcd-reverted", model.Cluster, summary, "run `kinstall apply "+j.Plan.Inventory.Path+"`. "+own)
@@ -46,19 +51,23 @@ func (j *judge) revertedHosts() {
 }
 
 // lostWrites returns the evidence of the kubelets that etcd has lost writes, or "".
-func (j *judge) lostWrites(members []*inventory.Host) string {
+func (j *judge) lostWrites() string {
 	for _, pod := range j.found.Forgotten {
 		if pod.Future {
 			return fmt.Sprintf("the kubelet of %s has pod %s from a revision that etcd has not reached", pod.Node, pod.Name)
 		}
 		// A kubelet never misses a deletion, unless etcd has restarted without the pod.
-		if j.hasReconnected(pod.Node) && !slices.ContainsFunc(members, func(h *inventory.Host) bool {
-			return j.unitUptime(h.Name, layout.EtcdService) > min(pod.Age, j.unitUptime(pod.Node, layout.KubeletUnit))
-		}) {
+		if j.hasReconnected(pod.Node) && j.etcdStartedWithin(min(pod.Age, j.unitUptime(pod.Node, layout.KubeletUnit))) {
 			return fmt.Sprintf("%s runs pod %s, which etcd no longer has", pod.Node, pod.Name)
 		}
 	}
 	return ""
+}
+
+// etcdStartedWithin reports whether all members are running, and none for longer than age.
+func (j *judge) etcdStartedWithin(age time.Duration) bool {
+	members := j.Plan.Inventory.With(inventory.RoleEtcd)
+	return len(members) > 0 && !slices.ContainsFunc(members, func(h *inventory.Host) bool { return j.unitUptime(h.Name, layout.EtcdService) > age })
 }
 
 // hasReconnected reports whether a node's kubelet is running, and has had the time to read its pods.
@@ -70,8 +79,7 @@ func (j *judge) hasReconnected(name string) bool {
 }
 
 // restartClients restarts the components that watch the API, and returns the last of those steps.
-func (j *judge) restartClients() (last *model.Item) {
-	const reason = "restart: its cache is newer than etcd's data"
+func (j *judge) restartClients(reason string) (last *model.Item) {
 	var units []model.StepID
 	for _, h := range j.Plan.Inventory.Nodes() {
 		if h.Has(inventory.RoleEtcd) {
@@ -116,4 +124,10 @@ func (j *judge) stalledKubelets() {
 	}
 	report(j.found.Unclaimed, "new pods can't start: its kubelet has not picked up pod %s for over a minute")
 	report(j.found.Forgotten, "its kubelet runs pod %s, which the API does not have")
+	// If etcd went back in time, the other clients are stalled too, and no check would show it.
+	if slices.ContainsFunc(j.Plan.Inventory.Nodes(), func(h *inventory.Host) bool {
+		return reported[h.Name] && !h.Has(inventory.RoleEtcd) && j.etcdStartedWithin(j.unitUptime(h.Name, layout.KubeletUnit))
+	}) {
+		j.restartClients("restart: its cache may be outdated, because a kubelet stalled after a restart of etcd")
+	}
 }
