@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"cmp"
+
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/apply"
 	"github.com/kinstall/kinstall/plan/internal/keys"
@@ -10,6 +12,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/renew"
 	"github.com/kinstall/kinstall/plan/internal/reset"
 	"github.com/kinstall/kinstall/plan/internal/restore"
+	"github.com/kinstall/kinstall/plan/internal/reverted"
 	"github.com/kinstall/kinstall/plan/internal/rotate"
 	"github.com/kinstall/kinstall/plan/internal/takeover"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -58,9 +61,10 @@ func (p *Plan) CheckPKI(observed Observed) *Problem {
 	return keys.CheckPKI(p.index(), observed)
 }
 
-// CheckRecovery returns a problem if `kinstall recover` could bring back a retired key.
+// CheckRecovery returns a problem if `kinstall recover` could bring back a retired key or an outdated
+// lock file.
 func (p *Plan) CheckRecovery(observed Observed) *Problem {
-	return keys.CheckRecovery(p.index(), observed)
+	return cmp.Or(keys.CheckRecovery(p.index(), observed), reverted.CheckRecovery(p.index(), observed))
 }
 
 // commandQueries returns the queries for a host that do not depend on the planner.

@@ -10,6 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/keys"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/preflight"
+	"github.com/kinstall/kinstall/plan/internal/reverted"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -78,8 +79,8 @@ func HistoryQueries(inv *inventory.Inventory, observed Observed) []fact.Query {
 	return etcd.HistoryQueries(inv, observed)
 }
 
-// PKIQueries returns the queries that Plan.CheckPKI needs from a control-plane node.
-func PKIQueries() []fact.Query { return keys.PKIQueries() }
+// PKIQueries returns the queries that Plan.CheckPKI and Plan.CheckRecovery need from a host.
+func PKIQueries() []fact.Query { return append(keys.PKIQueries(), reverted.Queries()...) }
 
 // DNSServiceQueries returns the query about Service kube-dns, if kinstall manages it.
 func DNSServiceQueries(inv *inventory.Inventory) []fact.Query { return health.DNSServiceQueries(inv) }

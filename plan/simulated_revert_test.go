@@ -82,8 +82,14 @@ func (m *team) revertAcross(d *workstation, hosts []string, change string) {
 		o.Applied = applied[host]
 		observed.Hosts[host] = o
 	}
+	if problem := p.CheckRecovery(observed); (problem != nil) != (hosts[0] == "master-0") {
+		m.t.Fatalf("recover must refuse only the copy of a reverted control plane, got %v", problem)
+	}
 	var named []string
 	for _, f := range p.Diff(observed).Health {
+		if f.Code == "etcd-reverted" && m.masters == 3 && !strings.Contains(f.Hint, "-from master-0,master-1,master-2") {
+			m.t.Fatalf("the restore may take the data of a member that lags: %s", f.Hint)
+		}
 		if f.Code == "host-reverted" {
 			named = append(named, f.Host)
 		}
@@ -105,8 +111,11 @@ func TestRecoveryNeverGoesBackwards(t *testing.T) {
 		old, lost := &workstation{pki: filepath.Join(t.TempDir(), "pki"), key: "one"}, &workstation{pki: filepath.Join(t.TempDir(), "pki")}
 		m.copyPKI(current, old)
 		revert := m.w.Snapshot("master-0")
-		for range 3 {
+		var stages []*workstation
+		for i := range 3 {
 			m.mustRun(current, plan.AuthorityKubernetes)
+			stages = append(stages, &workstation{pki: filepath.Join(t.TempDir(), "pki"), key: "one"})
+			m.copyPKI(current, stages[i])
 		}
 		expect := func(d *workstation, workerAnswers bool, want string) {
 			p := m.compile(d, "")
@@ -121,7 +130,9 @@ func TestRecoveryNeverGoesBackwards(t *testing.T) {
 				m.t.Fatalf("got the problem %q, want %q", got, want)
 			}
 		}
-		expect(old, true, "")
+		for _, d := range append(stages, old) {
+			expect(d, true, "")
+		}
 		revert()
 		expect(current, false, "pki-newer")
 		expect(old, true, "host-unknown-ca")
@@ -147,6 +158,25 @@ func TestRecoveryOfDamagedKey(t *testing.T) {
 		m.must(err)
 		if problem := plan.PKIPlan(p.Inventory, damaged).CheckRecovery(m.w.Observe(p)); problem == nil || problem.Code != "pki-newer" {
 			m.t.Fatalf("got %v", problem)
+		}
+	})
+}
+
+// A worker can't confirm the etcd CA, so the other control-plane nodes must.
+func TestRecoveryNeedsAMajority(t *testing.T) {
+	installedTeam(t, 3, t.TempDir(), func(m *team, d *workstation) {
+		p := m.compile(&workstation{pki: filepath.Join(t.TempDir(), "pki")}, "")
+		observed := m.w.Observe(p)
+		observed.Hosts["master-1"] = plan.Observation{Err: errors.New("no route to host")}
+		if problem := p.CheckRecovery(observed); problem != nil {
+			m.t.Fatalf("two of three answer: %v", problem)
+		}
+		observed.Hosts["master-2"] = observed.Hosts["master-1"]
+		if problem := p.CheckRecovery(observed); problem == nil || problem.Code != "pki-unconfirmed" {
+			m.t.Fatalf("one of three answers: %v", problem)
+		}
+		if problem := m.compile(d, "").CheckRecovery(observed); problem != nil {
+			m.t.Fatalf("no key would change: %v", problem)
 		}
 	})
 }

@@ -109,6 +109,13 @@ func (f *realFleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, e
 	return observed, err
 }
 
+// ObservePKI implements Fleet.
+func (f *realFleet) ObservePKI(ctx context.Context) plan.Observed {
+	observed := f.Fleet.ObservePKI(ctx)
+	recallApplies(observed)
+	return observed
+}
+
 // Restart implements Fleet.
 func (f *realFleet) Restart(ctx context.Context, d *plan.Delta, workloads []cluster.Workload) (*provision.ServiceReport, error) {
 	return (&provision.Executor{Fleet: f.Fleet}).Restart(ctx, d, workloads)

@@ -28,11 +28,26 @@ func Evidence(v model.View, host string) string {
 	if names := keys.Replaced(v, host); len(names) > 0 {
 		return "it is older than pki/, because it still has " + keyset.Describe(names[0]) + " from before a rotation"
 	}
-	o := v.Observed.Hosts[host]
+	return lostApply(v.Observed.Hosts[host])
+}
+
+// lostApply describes the apply of this workstation that a host lacks, or returns "".
+func lostApply(o model.Observation) string {
 	if state, _ := o.Facts.File(fact.StatePath); state.Exists && state.MTime.Add(clockCorrection).Before(o.Applied) {
 		return "its disk lacks the changes of your apply of " + o.Applied.UTC().Format("2006-01-02 15:04 UTC")
 	}
 	return ""
+}
+
+// CheckRecovery returns a problem if each host with the newest copy of pki/ went back in time. Even
+// with current keys, such a copy can have an outdated lock file.
+func CheckRecovery(p *model.Index, observed model.Observed) *model.Problem {
+	_, holders := keys.Record(p, observed)
+	if len(holders) == 0 || slices.ContainsFunc(holders, func(host string) bool { return lostApply(observed.Hosts[host]) == "" }) {
+		return nil
+	}
+	return &model.Problem{Code: "pki-newer", Host: model.Operator, Summary: "the cluster's copy may be outdated, because " + holders[0] + " went back in time: " + lostApply(observed.Hosts[holders[0]]),
+		Hint: "keep pki/ and the lock file. `kinstall apply " + model.ShellWord(p.Inventory.Path) + "` brings the control plane forward. If they are lost, and no colleague or backup has them, add -replace"}
 }
 
 // Applied returns the new values of model.Observation.Applied after a successful apply. The zero
