@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// serveDNS answers each query at an address of the workstation with NXDOMAIN.
+// serveDNS answers each query at an address of the workstation with NXDOMAIN. Like some routers, it
+// drops the queries for the root zone.
 func (w *world) serveDNS(t *testing.T, address string) net.PacketConn {
 	t.Helper()
 	server := must(w.lab.ListenPacket("udp", address+":53"))
@@ -19,6 +20,9 @@ func (w *world) serveDNS(t *testing.T, address string) net.PacketConn {
 			n, from, err := server.ReadFrom(message)
 			if err != nil {
 				return
+			}
+			if message[12] == 0 {
+				continue
 			}
 			message[2], message[3] = message[2]|0x80, 0x83
 			_, _ = server.WriteTo(message[:n], from)
@@ -48,10 +52,11 @@ func TestStateDiagnoses(t *testing.T) {
 	for _, c := range []struct{ name, fault, repair, want string }{
 		{"pods can't reach the DNS server", "iptables -t raw -A PREROUTING -d 10.88.0.2 -j DROP", "iptables -t raw -F PREROUTING", "CoreDNS gets no answer from 10.88.0.2"},
 		{"DNS works only over TCP", "iptables -t raw -A PREROUTING -d 10.96.0.10 -p udp -j DROP", "iptables -t raw -F PREROUTING", "pods there get no answer from cluster DNS"},
+		{"DNS over UDP is rejected", "iptables -I FORWARD -d 10.244.0.0/16 -p udp -j REJECT", "iptables -D FORWARD -d 10.244.0.0/16 -p udp -j REJECT", "-p udp -j REJECT"},
 		{"the bridge is down", "ip link set cni0 down", "ip link set cni0 up", "an interface is down: `cni0` on huashan"},
 		{"no forwarding", "sysctl -w net.ipv4.conf.cni0.forwarding=0", "sysctl -w net.ipv4.conf.cni0.forwarding=1", "forwarding is off: `net.ipv4.conf.cni0.forwarding` on huashan"},
 		{"a firewall", "iptables -t raw -A PREROUTING -i eth0 -s 10.244.0.0/16 -j DROP", "iptables -t raw -F PREROUTING", "-A PREROUTING -s 10.244.0.0/16 -i eth0 -j DROP` on huashan"},
-		{"large packets", "nft 'add table mtu; add chain mtu c { type filter hook forward priority 0; }; add rule mtu c meta length > 1400 drop'", "nft delete table mtu", "can't send full-size packets"},
+		{"large packets", "nft 'add table mtu; add chain mtu c { type filter hook forward priority 0; }; add rule mtu c meta length > 1400 drop'", "nft delete table mtu", "meta length > 1400 drop` on huashan"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for _, host := range []string{"huashan", "kunlun"} {

@@ -47,6 +47,26 @@ func nameService(t *testing.T, compressed bool, addresses ...string) (port int) 
 	})
 }
 
+// echoUDP answers each datagram at a port, until the returned connection is closed.
+func echoUDP(t *testing.T, port int) net.PacketConn {
+	t.Helper()
+	conn, err := net.ListenPacket("udp", fmt.Sprint("127.0.0.1:", port))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close() })
+	go func() {
+		for message := make([]byte, 512); ; {
+			n, from, err := conn.ReadFrom(message)
+			if err != nil {
+				return
+			}
+			_, _ = conn.WriteTo(message[:n], from)
+		}
+	}()
+	return conn
+}
+
 func listen(t *testing.T, serve func(net.Conn)) (port int) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -123,6 +143,7 @@ func TestPodView(t *testing.T) {
 		for _, compressed := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s compressed=%t", name, compressed), func(t *testing.T) {
 				dns := nameService(t, compressed, "10.244.3.2", "10.244.2.7", "10.244.1.9")
+				udp := echoUDP(t, dns)
 				m := viewMachine(t, shell, map[string]int{"10.96.0.1:443": open, "10.96.0.10:53": dns, "10.244.3.2:9": closed, "10.244.0.4:9": 0})
 				set, err := m.probe(t, viewQuery("10.244.0.4"))
 				if err != nil {
@@ -135,6 +156,13 @@ func TestPodView(t *testing.T) {
 				}
 				if got.Evidence = nil; err != nil || !cmp.Equal(want, got) { // the rest of it describes this computer
 					t.Errorf("%v (-want +got):\n%s", err, cmp.Diff(want, got))
+				}
+				udp.Close()
+				if set, err = m.probe(t, viewQuery()); err != nil {
+					t.Fatal(err)
+				}
+				if got, _ := set.PodView(checkedPod); got.DNS != fact.Refuses {
+					t.Errorf("with a closed UDP port, DNS %s", got.DNS)
 				}
 			})
 		}
@@ -155,6 +183,32 @@ func TestPodViewWithoutPods(t *testing.T) {
 	for _, args := range [][]string{nil, {"10.96.0.1", "x", "a.b"}, {"10.96.0.1", "10.96.0.10", "a b"}, {"-", "-", "", "$(x)"}} {
 		if _, err := Script([]fact.Query{{Kind: fact.KindPodView, Name: checkedPod, Args: args}}, "10.0.0.1"); err == nil {
 			t.Errorf("asked with %q", args)
+		}
+	}
+}
+
+func TestMissingServiceRules(t *testing.T) {
+	for _, c := range []struct{ api, program, script, want string }{
+		{"10.96.0.1", "iptables", `[ "$4" = nat ] && echo -A KUBE-SERVICES -d 10.96.0.1/32`, ""},
+		{"10.96.0.1", "iptables", `[ "$4" = nat ] && echo -A KUBE-SERVICES -d 10.96.0.10/32`, "no-rules"},
+		{"10.96.0.1", "iptables", `[ "$4" = nat ] || echo -A KUBE-SERVICES -d 10.96.0.1/32 -j REJECT`, "no-endpoints"},
+		{"10.96.0.1", "iptables", "exit 4", ""}, // another program holds the lock
+		{"fd00::1", "ip6tables", `[ "$4" = nat ] && echo -A KUBE-SERVICES -d fd00::1/128`, ""},
+		{"fd00::1", "nft", `[ "$3 $5" = "ip6 service-ips" ] && echo fd00::1 . tcp . 443`, ""},
+		{"fd00::1", "nft", "exit 1", "no-rules"},
+	} {
+		m := viewMachine(t, shells(t)["sh"], nil)
+		for _, program := range []string{"iptables", "ip6tables", "nft"} {
+			m.program(t, program, "exit 1")
+		}
+		m.program(t, c.program, c.script)
+		set, err := m.probe(t, []fact.Query{{Kind: fact.KindPodView, Name: checkedPod, Args: []string{c.api, "-", ""}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		view, _ := set.PodView(checkedPod)
+		if got := slices.DeleteFunc(view.Evidence, func(line string) bool { return !strings.HasPrefix(line, "no-") }); strings.Join(got, " ") != c.want {
+			t.Errorf("%+v: got %q", c, got)
 		}
 	}
 }

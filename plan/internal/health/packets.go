@@ -24,9 +24,8 @@ func (e evidence) list(kind string) string {
 	return strings.Join(texts, ", ")
 }
 
-// explainLoss names the cause of lost packets, or says what was checked. It uses the evidence of all
-// hosts, because a packet may be lost at either end.
-func explainLoss(inv *inventory.Inventory, cluster fact.Set, views map[string]fact.PodView) string {
+// evidenceOf collects the evidence of all hosts, because a packet may be lost at either end.
+func evidenceOf(views map[string]fact.PodView) evidence {
 	e := evidence{}
 	for _, host := range slices.Sorted(maps.Keys(views)) {
 		for _, line := range views[host].Evidence {
@@ -34,6 +33,28 @@ func explainLoss(inv *inventory.Inventory, cluster fact.Set, views map[string]fa
 			e[kind] = append(e[kind], struct{ host, text string }{host, text})
 		}
 	}
+	return e
+}
+
+// explainLargeLoss lists what can drop large packets while smaller ones arrive.
+func (e evidence) explainLargeLoss() string {
+	hint := "smaller packets arrive."
+	if len(e["counted"]) > 0 {
+		hint += " Packets were dropped during the test, by " + e.list("counted") + "."
+	}
+	return hint + e.uncounted() + " Compare the MTU in `ip link` on both hosts with that of the network between them, which kinstall can't see. If one is lower than the pods' MTU, lower the pod network's `mtu`"
+}
+
+// uncounted returns a sentence about the rules that may have dropped packets unnoticed, or "".
+func (e evidence) uncounted() string {
+	if len(e["uncounted"]) == 0 {
+		return ""
+	}
+	return " These rules have no counter: " + e.list("uncounted") + "."
+}
+
+// explainLoss names the cause of lost packets, or says what was checked.
+func (e evidence) explainLoss(inv *inventory.Inventory, cluster fact.Set) string {
 	switch {
 	case len(e["down"]) > 0 && inv.Network.Bridged():
 		return "an interface is down: " + e.list("down") + ". Run `ip link set INTERFACE up` there"
@@ -54,15 +75,15 @@ func explainLoss(inv *inventory.Inventory, cluster fact.Set, views map[string]fa
 	} else if len(hosts) > 0 {
 		hint += " On " + model.FirstNames(hosts) + ", forwarding is on, and no counter of dropped packets rose."
 	}
+	if found := e["no-endpoints"]; len(found) > 0 {
+		hint += " kube-proxy on " + found[0].host + " has no endpoints for the API or for cluster DNS. If `kubectl get endpointslices -A` lists some, read `journalctl -u kube-proxy` there."
+	}
 	if len(e["ping"]) > 0 {
 		hint += " Ping arrives, so the routes work."
-	}
-	if len(e["uncounted"]) > 0 {
-		hint += " These rules have no counter: " + e.list("uncounted") + "."
 	}
 	traffic := "the pods' addresses"
 	if tunnel := podnetwork.Tunnel(inv, cluster); tunnel != "" {
 		traffic = tunnel
 	}
-	return hint + " kinstall can't see the network between the hosts, which must allow " + traffic + " (docs/guides/networks.md)"
+	return hint + e.uncounted() + " kinstall can't see the network between the hosts, which must allow " + traffic + " (docs/guides/networks.md)"
 }

@@ -19,7 +19,7 @@ func TestLostPacketsNeedEvidence(t *testing.T) {
 		"counted -j DROP":                 "packets were dropped during the test, by `-j DROP` on a",
 		"route 10.1.0.2":                  "the route to a pod is missing",
 	} {
-		if got := explainLoss(inv, fact.Set{}, map[string]fact.PodView{"a": {Evidence: strings.Split(lines, ";")}}); !strings.HasPrefix(got, want) {
+		if got := evidenceOf(map[string]fact.PodView{"a": {Evidence: strings.Split(lines, ";")}}).explainLoss(inv, fact.Set{}); !strings.HasPrefix(got, want) {
 			t.Errorf("%s: got %q, want %q", lines, got, want)
 		}
 	}

@@ -10,11 +10,14 @@ servers_in() { awk '$1 == "nameserver" && n++ < 3 { print $2 }' "$1" | sort -u; 
 # no longer uses must also not fail or refuse: the last digit is the response code.
 case $query in old-*) good='^ 6b 69 .. .[03]' ;; *) good='^ 6b 69' ;; esac
 
-# answers PID SECONDS asks all servers for the root zone, in the network namespace of a process.
+# answers PID SECONDS queries all servers, in the network namespace of a process. Some
+# servers drop queries for the root zone, so it also queries example.com.
 answers() {
 	for server in $servers; do
 		case $server in */*) ;; *) server=$server/53 ;; esac
-		timeout "$2" nsenter -t "$1" -n bash -c 'exec 3<>"/dev/udp/$0" && printf "ki\1\0\0\1\0\0\0\0\0\0\0\0\2\0\1" >&3 && od -A n -N 4 -t x1 <&3' "$server" &
+		for question in '\0\0\2' '\7example\3com\0\0\1'; do
+			timeout "$2" nsenter -t "$1" -n bash -c 'exec 3<>"/dev/udp/$0" && printf "ki\1\0\0\1\0\0\0\0\0\0$1\0\1" >&3 && od -A n -N 4 -t x1 <&3' "$server" "$question" &
+		done
 	done | grep -q "$good"
 }
 
@@ -34,7 +37,7 @@ for pid in $(pidof coredns); do
 		if tail -q -n 50 "$pod_logs/kube-system_coredns-${pod}_"*/coredns/*.log | grep -v ' HINFO: ' | grep -q plugin/errors; then echo needed; fi
 	)
 	# Before an error is reported, wait for a server that itself waits for another server.
-	if [ -n "$evidence$*" ] && answers "$pid" 12 || [ ! -e "/proc/$pid" ]; then continue; fi
+	if { [ -n "$evidence$*" ] || [ "$kind" = old-upstreams ]; } && answers "$pid" 12 || [ ! -e "/proc/$pid" ]; then continue; fi
 	echo $servers
 	echo "$evidence"
 	exit

@@ -108,7 +108,9 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 	service, _ := o.Cluster.DNSService()
 	served = served && !otherServiceRange(inv, service)
 	available := dnsKnown == nil && slices.ContainsFunc(dns, func(p fact.ClusterPod) bool { return p.Ready })
-	lostHint := sync.OnceValue(func() string { return explainLoss(inv, o.Cluster, views) })
+	settled := apiHasSettled(inv, o)
+	clues := sync.OnceValue(func() evidence { return evidenceOf(views) })
+	lostHint := sync.OnceValue(func() string { return clues().explainLoss(inv, o.Cluster) })
 	for _, h := range inv.Nodes() {
 		if observation, asked := o.Hosts[h.Name]; !asked || observation.Err != nil {
 			continue
@@ -132,6 +134,11 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 				narrow = append(narrow, node)
 			}
 		}
+		// After a restart of the API, kube-proxy rejects connections until it has read the endpoints
+		// again. In ipvs mode, it needs no rule for that.
+		catchingUp := !settled && (slices.Contains(view.Evidence, "no-endpoints") || inv.KubeProxy.Mode == component.ProxyIPVS)
+		fails := func(reply fact.Reply) bool { return reply == fact.Silent || reply == fact.Refuses && !catchingUp }
+		noAPI := served && fails(view.API)
 		switch trouble := found.Trouble(); {
 		case trouble != "":
 			say("node-unhealthy", fact.Hint(trouble), "%s", trouble)
@@ -144,17 +151,16 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 		case len(unreached) > 0:
 			say("pods-cant-reach-pods", lostHint(), "pods there can't reach pods on %s", strings.Join(unreached, ", "))
 		case len(narrow) > 0:
-			say("pods-lose-large-packets", "smaller packets arrive, so a link between these pods has a lower MTU than they have: compare `ip link` on both hosts and the network between them, or lower the pod network's `mtu`",
-				"pods there can't send full-size packets to pods on %s", strings.Join(narrow, ", "))
-		case served && view.API == fact.Silent && inv.KubeProxy.Mode == component.ProxyNone:
+			say("pods-lose-large-packets", clues().explainLargeLoss(), "pods there can't send full-size packets to pods on %s", strings.Join(narrow, ", "))
+		case noAPI && inv.KubeProxy.Mode == component.ProxyNone:
 			say("pods-cant-reach-api", "without kube-proxy, the pod network must implement Services: turn on its kube-proxy replacement, or remove `mode = \"none\"` from the kube_proxy block",
 				"pods there can't reach the API at its service address")
-		case served && view.API == fact.Silent && view.Host == fact.Silent:
+		case noAPI && fails(view.Host) && slices.Contains(view.Evidence, "no-rules"):
 			say("pods-cant-reach-api", "the host can't reach that address either, so kube-proxy may have failed to write its rules: read `journalctl -u kube-proxy` on the node, and run `systemctl restart kube-proxy`",
 				"pods there can't reach the API at its service address")
-		case served && view.API == fact.Silent:
+		case noAPI:
 			say("pods-cant-reach-api", lostHint(), "pods there can't reach the API at its service address")
-		case served && available && !service.Wrong && view.DNS == fact.Silent:
+		case served && available && !service.Wrong && fails(view.DNS):
 			say("pods-cant-reach-dns", lostHint(), "pods there get no answer from cluster DNS")
 		case served && view.API == fact.Answers && view.Host == fact.Silent:
 			say("host-cant-reach-services", fmt.Sprintf("a host without a default route needs a route to the service network: run `ip route add %s dev %s`, and add the route to the host's network configuration",
@@ -177,6 +183,20 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 			Text: "only its old pods are ready: " + pod.Name + ": " + cmp.Or(pod.Trouble, "not ready yet"), Hint: fact.Hint(pod.Trouble)})
 	}
 	return all
+}
+
+// apiHasSettled reports whether the API servers are known to have run for long enough that their
+// clients have reconnected.
+func apiHasSettled(inv *inventory.Inventory, o model.Observed) (settled bool) {
+	for _, h := range inv.With(inventory.RoleMaster) {
+		if pod, _ := o.Facts(h.Name).Pod(layout.APIServerPod); pod.Running {
+			if pod.Age < reconnection {
+				return false
+			}
+			settled = true
+		}
+	}
+	return settled
 }
 
 // stuckRollout returns a pod whose template has no ready pod. If other pods are ready, they are

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -51,6 +52,12 @@ func TestFailuresThatBreakPods(t *testing.T) {
 			}
 		}
 	}
+	apiAge := func(age time.Duration) func(plan.Observed) {
+		return func(o plan.Observed) {
+			o.Facts(p.Inventory.With(inventory.RoleMaster)[0].Name).Put(fact.Key{Kind: fact.KindStaticPod, Name: layout.APIServerPod}, fact.Pod{Running: true, Age: age})
+		}
+	}
+	noEndpoints := view(fact.PodView{API: fact.Refuses, DNS: fact.Refuses, Evidence: []string{"no-endpoints"}})
 	external := func(inv *inventory.Inventory) { inv.Network.Kind = inventory.NetworkExternal }
 	own := func(inv *inventory.Inventory) { external(inv); inv.KubeProxy.Mode = component.ProxyNone }
 	for _, tt := range []struct {
@@ -78,7 +85,15 @@ func TestFailuresThatBreakPods(t *testing.T) {
 		}},
 		{name: "who refuses is reached", found: view(fact.PodView{API: fact.Answers, DNS: fact.Answers, Peers: map[string]fact.Reply{"10.244.0.2": fact.Refuses}})},
 		{name: "the API", found: view(fact.PodView{API: fact.Silent, DNS: fact.Silent}), want: "node " + first + ": pods there can't reach the API at its service address", hint: "the cause is unknown"},
-		{name: "no Service rules", found: view(fact.PodView{API: fact.Silent, Host: fact.Silent, DNS: fact.Silent}), want: "node " + first + ": pods there can't reach the API at its service address", hint: "`systemctl restart kube-proxy`"},
+		{name: "no Service rules", found: view(fact.PodView{API: fact.Silent, Host: fact.Silent, DNS: fact.Silent, Evidence: []string{"no-rules"}}), want: "node " + first + ": pods there can't reach the API at its service address", hint: "`systemctl restart kube-proxy`"},
+		{name: "a firewall rejects Services", found: view(fact.PodView{API: fact.Refuses, Host: fact.Silent, Evidence: []string{"counted -j REJECT"}}),
+			want: "node " + first + ": pods there can't reach the API at its service address", hint: "by `-j REJECT`"},
+		{name: "no endpoints, and the API's age is unknown", found: noEndpoints},
+		{name: "no endpoints after a restart of the API", found: all(noEndpoints, apiAge(time.Minute))},
+		{name: "no endpoints", found: all(noEndpoints, apiAge(time.Hour)), want: "node " + first + ": pods there can't reach the API at its service address", hint: "has no endpoints"},
+		{name: "a firewall rejects DNS", found: view(fact.PodView{API: fact.Answers, DNS: fact.Refuses}), want: "node " + first + ": pods there get no answer from cluster DNS"},
+		{name: "a firewall drops large packets", found: view(fact.PodView{Peers: map[string]fact.Reply{"10.244.0.2": fact.OnlySmall}, Evidence: []string{"counted length > 1400 drop"}}),
+			want: "node " + first + ": pods there can't send full-size packets to pods on " + second, hint: "by `length > 1400 drop`"},
 		{name: "no service addresses yet", inventory: own, found: func(o plan.Observed) {
 			for _, h := range nodes {
 				o.Hosts[h.Name].Facts.Put(fact.Key{Kind: fact.KindPodView, Name: component.CheckPods}, fact.PodView{API: fact.Silent, DNS: fact.Silent})

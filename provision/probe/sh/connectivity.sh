@@ -104,21 +104,21 @@ pod_view() {
 	patience=10
 	results=$(pod_tests "$@")
 	[ -z "$results" ] || echo "$results"
-	case $results in *silent* | *small*) lost_packets "$@" 2>/dev/null | tr -d '\000' | cut -c -200 | sed "s/^/view $view evidence /" ;; esac
+	case $results in *silent* | *small* | *'api refuses'* | *'dns refuses'*) lost_packets "$@" 2>/dev/null | tr -d '\000' | cut -c -200 | sed "s/^/view $view evidence /" ;; esac
 }
 
 pod_tests() {
-	connected "$api" 443 api &
+	(
+		reply=$(any_endpoint "$api" 443)
+		verdict $? "$reply" api
+	) &
 	(
 		pid=$$ # the host itself
 		connected "$api" 443 host
 	) &
 	for peer; do connected "$peer" 9 "$peer" & done
 	if [ "$dns" != - ]; then
-		reply=$(from_pod "$dns" 53 "$question")
-		code=$?
-		if [ "$code" = 0 ] && udp_is_lost; then code=124; fi
-		verdict "$code" "$reply" dns
+		if reply=$(any_endpoint "$dns" 53 "$question"); then over_udp; else verdict $? "$reply" dns; fi
 		# Extract the addresses from the records of type A and class IN.
 		first= next= passed=no
 		own=$nl$(sed -n 's/.*|-- //p' "$processes/$pid/net/fib_trie" 2>/dev/null)$nl
@@ -136,15 +136,29 @@ pod_tests() {
 	wait
 }
 
-# udp_is_lost succeeds if three DNS queries over UDP time out. Such a query has no length
-# prefix, and dd sends it as one packet.
-udp_is_lost() {
-	for _ in 1 2 3; do
-		timeout -k 1 $(((patience + 1) / 3)) nsenter -t "$pid" -n bash -c '
-			exec 3<>"/dev/udp/$0/$1" && printf "$2" | dd obs=512 >&3 && read -r -n 1 <&3
-		' "$dns" 53 "${question#????????}" >/dev/null 2>&1
-		[ $? = 124 ] || return 1
+# any_endpoint is from_pod for a Service. It repeats a refused connection, because a
+# Service keeps a stopped endpoint for a moment.
+any_endpoint() {
+	for _ in 1 2 3 4 5; do
+		said=$(from_pod "$@")
+		code=$?
+		case $said in *refused*) ;; *) break ;; esac
 	done
+	echo "$said"
+	return "$code"
+}
+
+# over_udp prints the result of up to three DNS queries over UDP. Such a query has no
+# length prefix, and dd joins the writes of printf.
+over_udp() {
+	for _ in 1 2 3; do
+		said=$(timeout -k 1 $(((patience + 1) / 3)) nsenter -t "$pid" -n bash -c '
+			exec 3<>"/dev/udp/$0/$1" && printf "$2" | dd bs=512 iflag=fullblock >&3 && read -r -n 1 <&3
+		' "$dns" 53 "${question#????????}" 2>&1)
+		code=$?
+		if [ "$code" = 0 ]; then break; fi
+	done
+	verdict "$code" "$said" dns
 }
 
 # connected ADDRESS PORT WHAT prints the result of a connection from the pod.

@@ -11,7 +11,9 @@ lost_packets() {
 	for device in cni0 $tunnels; do
 		case $(ip -o link show dev "$device") in '' | *[\<,]UP[,\>]*) ;; *) echo "down $device" ;; esac
 	done
-	{ iptables -w 2 -t nat -S KUBE-SERVICES; nft list map ip kube-proxy service-ips; } | grep -qwF -- "$api" || echo no-rules
+	case $api in *:*) family=ip6 ;; *) family=ip ;; esac
+	if [ "$family" = ip6 ] && grep -qx 0 /proc/sys/net/ipv6/conf/all/forwarding; then echo "forwarding net.ipv6.conf.all.forwarding"; fi
+	service_rules
 	for peer in $lost; do
 		case $(ip -o route get fibmatch "$peer") in '' | default*) echo "route $peer" ;; esac
 		if pod_ping -c 2 "$peer"; then echo "ping $peer"; fi
@@ -29,15 +31,27 @@ lost_packets() {
 	echo "checked $uplink"
 }
 
+# service_rules prints whether kube-proxy rejects the API or cluster DNS for lack of
+# endpoints, and whether it has no rule at all for the API.
+service_rules() {
+	rejected=$(nft list map "$family" kube-proxy no-endpoint-services; "${family}tables" -w 2 -S KUBE-SERVICES)
+	for service in "$api" ${dns#-}; do
+		if echo "$rejected" | grep -qwF -- "$service"; then echo no-endpoints; fi
+	done
+	served=$(nft list map "$family" kube-proxy service-ips; "${family}tables" -w 2 -t nat -S KUBE-SERVICES)
+	# iptables exits with 4 if it could not read the rules.
+	[ $? = 4 ] || echo "$rejected $served" | grep -qwF -- "$api" || echo no-rules
+}
+
 # drop_counters prints "COUNT TEXT" for each firewall rule and kernel counter of dropped
 # packets. COUNT is "-" for a rule without a counter.
 drop_counters() {
-	for program in iptables-nft iptables-legacy; do
-		[ "$program" = iptables-nft ] || grep -q . /proc/net/ip_tables_names || continue
+	for program in "${family}tables-nft" "${family}tables-legacy"; do
+		[ "${program#*-}" = nft ] || grep -q . "/proc/net/${family}_tables_names" || continue
 		"$program-save" -c | sed -n -E "s/^:([^ ]*) DROP (.*)/\2 $program -P \1 DROP/p; /-j (DROP|REJECT)/s/ / $program /p"
 	done
-	nft list ruleset | awk '$1 == "table" { table = $2 " " $3 } $1 == "chain" { chain = $2 }
-		/(^|[ \t])(drop|reject)([ ;]|$)/ && chain !~ /^[A-Z]/ && table !~ /kube-proxy|^ip6/ {
+	nft list ruleset | awk -v family="$family" '$1 == "table" { table = $2 " " $3 } $1 == "chain" { chain = $2 }
+		/(^|[ \t])(drop|reject)([ ;]|$)/ && chain !~ /^[A-Z]/ && table !~ /kube-proxy/ && (table !~ /^ip6/ || family == "ip6") {
 			count = "-"
 			if (match($0, /counter packets [0-9]+/)) count = substr($0, RSTART + 16, RLENGTH - 16)
 			sub(/counter packets [0-9]+ bytes [0-9]+ /, ""); $1 = $1
