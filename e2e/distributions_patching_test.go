@@ -41,6 +41,12 @@ func TestDistributionsPatching(t *testing.T) {
 				}
 			}
 		}},
+		{"sshd is upgraded if it rejects the new OpenSSL", func(t *testing.T) {
+			const sshd = "/usr/local/sbin/sshd" // hides the real one from the check, but not from systemd
+			w.ssh(t, "taishan", offerRPMs+`rpm -e --nodeps socat; offer socat 99 '' 'echo "echo OpenSSL version mismatch; exit 255" >`+sshd+"; chmod +x "+sshd+"'; offer openssh-server 99 '' 'rm "+sshd+"'; dnf clean all")
+			w.apply(t)
+			w.ssh(t, "taishan", "rpm -q socat-99 openssh-server-99")
+		}},
 		{"a package that breaks sshd stops the reboot", func(t *testing.T) {
 			w.ssh(t, "taishan", offerRPMs+"offer gzip 99 '' 'echo NoSuchOption yes >>/etc/ssh/sshd_config'")
 			if r := w.run(t, "reboot", "-yes", "-upgrade-packages", w.inventory); r.code != 1 || !strings.Contains(r.String(), "sshd can't start") {
