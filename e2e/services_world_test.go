@@ -25,12 +25,14 @@ var serviceWorkers = []string{"huashan", "kunlun", "taishan"}
 // newServiceWorld boots the machines of services.hcl, after replacing the given pairs of texts in it.
 func newServiceWorld(t *testing.T, name string, images []string, edits ...string) *world {
 	t.Helper()
-	buildPrevious(t)
 	inMirror(t, (*components.Builder).BuildAdmit)
 	w := newEmptyWorld(t, name, kubernetes("services")...)
 	for pair := range slices.Chunk(edits, 2) {
 		w.edit(t, pair[0], pair[1])
 	}
+	inv, v := w.load(t), components.Default()
+	v.Kubernetes, v.Etcd = inv.Cluster.Version, inv.Etcd.Version
+	buildVersions(t, v)
 	for _, image := range append(images, components.Admit) {
 		w.edit(t, "images = {", fmt.Sprintf("images = { %q = %q,", image, filepath.Join(w.mirror.Dir, strings.Replace(image, ":", "/", 1)+".tar")))
 	}
