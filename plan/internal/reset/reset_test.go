@@ -117,3 +117,18 @@ func TestUninstallCluster(t *testing.T) {
 		t.Errorf("risks: %v", delta.Risks)
 	}
 }
+
+// A former worker's reset deletes no cluster, even if it is the new inventory's whole control plane.
+func TestLeftoverWorkerIsNoCluster(t *testing.T) {
+	inv := plantest.Load(t, "lab")
+	inv.Hosts = inv.Hosts[:1]
+	host := inv.Hosts[0].Name
+	for unit, want := range map[string]string{"unit:kubelet.service": "reset-deletes-host-data", "unit:etcd.service": "reset-deletes-cluster"} {
+		facts := fact.NewSet(fact.Host{State: fact.State{Cluster: inv.Cluster.Name, Resources: map[string]*fact.Record{unit: {Digest: "x"}}}})
+		plantest.Noted(facts, "")
+		delta := plan.Dismantle(inv, resource.Reset{}).Limit([]string{host}).Diff(plan.Observed{Hosts: map[string]plan.Observation{host: {Facts: facts}}})
+		if got := delta.Destructive(); len(got) == 0 || got[0].Code != want {
+			t.Errorf("with %s: got %+v, want %s", unit, got, want)
+		}
+	}
+}
