@@ -28,6 +28,9 @@ func Defragmentation(p *model.Index, observed model.Observed) *model.Item {
 		// reason has no sizes, because they would invalidate a saved plan.
 		command := resource.Command{Name: layout.DefragmentCommand, Script: string(component.DefragmentScript(p.Inventory))}
 		reason := fmt.Sprintf("at least %d MiB of a database are unused; each member pauses while it is defragmented", component.DefragmentAt(p.Inventory)>>20)
+		if found.Full {
+			reason = "etcd accepts no writes (alarm NOSPACE), and " + reason
+		}
 		return &model.Item{
 			Step:   &model.Step{Host: m.Name, Resource: command, Block: model.BlockEtcd, After: model.IDOf(m.Name, certificate)},
 			Change: &resource.Change{Action: resource.Update, Reasons: []resource.Reason{{Cause: resource.Drift, Text: reason}}},

@@ -152,5 +152,8 @@ func TestDefragmentation(t *testing.T) {
 		if slices.Contains(order, step) != c.planned || full != c.full || plantest.Awaited(after, "wudang/unit:etcd.service")[step] != c.planned {
 			t.Errorf("%s: steps %v, problems %v", c.name, order, d.Problems)
 		}
+		if item := plantest.ItemsOf(d)[step]; item != nil && strings.Contains(item.Change.Reasons[0].Text, "NOSPACE") != members.Full {
+			t.Errorf("%s: reasons %v", c.name, item.Change.Reasons)
+		}
 	}
 }
