@@ -122,16 +122,16 @@ func CheckRecovery(p *model.Index, observed model.Observed) *model.Problem {
 		return &model.Problem{Code: "pki-unconfirmed", Host: model.Operator, Summary: "can't tell whether the control plane's keys are current, because no worker answers: " + model.FirstNames(silent),
 			Hint: "make a worker reachable. If the control plane was not reverted to a VM snapshot, you can add -replace"}
 	}
-	if silent := silentMajority(p, observed); differs != nil && len(silent) > 0 {
+	if silent := unreachableMajority(p, observed); differs != nil && len(silent) > 0 {
 		return &model.Problem{Code: "pki-unconfirmed", Host: model.Operator, Summary: "can't tell whether the copy's keys are current, because too few control-plane nodes answer; unreachable: " + model.FirstNames(silent),
 			Hint: "make a majority of the control plane reachable. If the nodes that answer were not reverted to a VM snapshot, you can add -replace"}
 	}
 	return nil
 }
 
-// silentMajority returns the unreachable control-plane nodes, unless more installed ones answer. A worker
+// unreachableMajority returns the unreachable control-plane nodes, unless more installed ones answer. A worker
 // is no substitute for them, because it has only one of the CAs.
-func silentMajority(p *model.Index, observed model.Observed) (hosts []string) {
+func unreachableMajority(p *model.Index, observed model.Observed) (hosts []string) {
 	installed := 0
 	for _, h := range model.ControlPlane(p.Inventory) {
 		if facts, reached := observed.Learnt(h.Name); !reached {
