@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -62,6 +63,10 @@ func (c Cluster) Changed(observed model.Observed, hosts []string) []string {
 			if current, known := now[name]; known && current != value {
 				changed[name] = true
 			}
+		}
+		// The issuer is not recorded, because import accepts only the default.
+		if issuer := c.Inventory.Cluster.ServiceAccountIssuer; len(facts.Host.State.Imported) > 0 && issuer != "" && issuer != component.ServiceAccountIssuer(c.Inventory) {
+			changed["cluster.service_account_issuer"] = true
 		}
 	}
 	return slices.Sorted(maps.Keys(changed))

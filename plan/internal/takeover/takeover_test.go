@@ -183,6 +183,8 @@ func TestEndOfTakeover(t *testing.T) {
 	upgraded := importable(3)
 	upgraded.Kubernetes = 3
 	plantest.WantOneProblem(t, diff(importedPlan(t, upgraded, nil).EndTakeover(plan.TakeoverRollback)), "a change of cluster.version")
+	issuer := func(inv *inventory.Inventory) { inv.Cluster.ServiceAccountIssuer = "https://issuer.example" }
+	plantest.WantOneProblem(t, diff(importedPlan(t, importable(3), issuer).EndTakeover(plan.TakeoverRollback)), "a change of cluster.service_account_issuer")
 	plantest.WantOneProblem(t, diff(importedPlan(t, importable(3), func(inv *inventory.Inventory) { inv.Cluster.ImportedFrom = "" })), "not finalized")
 	if d := diff(plan.Dismantle(p.Inventory, resource.Reset{})); len(d.Problems) != len(p.Hosts()) {
 		t.Errorf("a reset has the problems %q", d.Problems)
