@@ -31,7 +31,7 @@ func TestCodes(t *testing.T) {
 	lists := regexp.MustCompile("(?m)^(?:\\| [a-z-]* ?\\|? ?|For these codes.*?: )?((?:`[a-z0-9]+(?:-[a-z0-9]+)+`(?:, )?)+)")
 	for _, list := range lists.FindAllStringSubmatch(string(page), -1) {
 		for code := range strings.SplitSeq(strings.ReplaceAll(list[1], "`", ""), ", ") {
-			if _, ok := codes[code]; !ok && code != "" && code != "oom-kill" { // oom-kill is a log message
+			if _, ok := codes[code]; !ok && code != "" {
 				t.Errorf("troubleshooting.md lists the code %s, which kinstall no longer reports", code)
 			}
 		}

@@ -44,10 +44,10 @@ func kubeletBlock() *schema.Block {
 }`,
 		Attrs: []schema.Attr{
 			{Name: "certificates", ClusterWide: true, Kind: schema.Choice(CertificatesPlanned, CertificatesRotated), Computed: "`rotated`; `planned` if an external signer holds the key of the CA `kubernetes`",
-				Doc:     "How kubelet client certificates are renewed. `rotated`: kubelets renew them automatically through the API. `planned`: kinstall renews them when you run it. See [Node certificates](../concepts/node-certificates.md).",
+				Doc:     "How kubelet client certificates are renewed. `rotated`: kubelets renew them automatically through the API. `planned`: apply and the renewal timer renew them. See [Node certificates](../concepts/node-certificates.md).",
 				Example: schema.Quoted(CertificatesPlanned)},
 			{Name: "serving_certificates", ClusterWide: true, Kind: schema.Choice(CertificatesPlanned, CertificatesRequested), Fallback: schema.Quoted(CertificatesPlanned),
-				Doc:     "How kubelets get the serving certificates for logs, exec and metrics. `planned`: kinstall issues them when you run it. `requested`: kubelets submit certificate signing requests (CSRs) to the cluster. `apply` and `kinstall approve` approve the CSRs that match the inventory; run `kinstall approve` from a timer. See [Node certificates](../concepts/node-certificates.md).",
+				Doc:     "How kubelets get the serving certificates for logs, exec and metrics. `planned`: apply issues them. `requested`: kubelets submit certificate signing requests (CSRs) to the cluster. `apply` and `kinstall approve` approve the CSRs that match the inventory. See [Node certificates](../concepts/node-certificates.md).",
 				Example: schema.Quoted(CertificatesRequested)},
 			{Name: "graceful_shutdown", ClusterWide: true, Kind: schema.Choice("on", "off"), Computed: "`on` if the lock file has `graceful_shutdown = true`, as in every new cluster",
 				Doc:     "Whether kubelets stop their pods before the host shuts down. See [Graceful node shutdown](../guides/hosts.md#graceful-node-shutdown).",
