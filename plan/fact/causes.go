@@ -33,7 +33,7 @@ var causes = []cause{
 	{regexp.MustCompile(`(?i)(?:inotify|fsnotify|allocate directory watch|create [a-z ]*watcher)[^\n]*too many open files|max_user_instances`),
 		"the kernel's limit of inotify instances is reached: raise fs.inotify.max_user_instances (each kubelet and container runtime on the kernel uses some)"},
 	{regexp.MustCompile(`(?i)database space exceeded|alarm:NOSPACE`),
-		"etcd's database has reached its quota: compact and defragment it (etcdctl), then disarm the alarm"},
+		"etcd's database has reached its quota: `kinstall plan` shows how to free space"},
 	{regexp.MustCompile(`failed to find plugin "([^"]+)" in path`),
 		"a file in the node's /etc/cni/net.d requires the plugin $1: if another network left the file there, move it away; the runtime uses the first file by name"},
 	{MissingLayers,

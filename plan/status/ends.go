@@ -63,13 +63,13 @@ func (j *judge) ends() {
 		}
 	}
 	slices.SortStableFunc(j.doc.Ends, func(a, b End) int { return a.Time.Compare(b.Time) })
-	apply := "`kinstall apply " + j.inventory.Path + "`"
+	apply := "`kinstall apply " + j.file + "`"
 	renew := apply
 	if end, ok := next[byApply]; ok {
-		j.doc.Notes = append(j.doc.Notes, fmt.Sprintf("only an apply renews %s of %s: schedule `kinstall apply %s -renewals-only -yes` once a day", end.Name, end.Host, j.inventory.Path))
+		j.doc.Notes = append(j.doc.Notes, fmt.Sprintf("only an apply renews %s of %s: schedule `kinstall apply %s -renewals-only -yes` once a day", end.Name, end.Host, j.file))
 	}
 	if len(due[byApply])+len(due[byHost]) > 0 && len(j.Unreachable) > 0 {
-		renew = "`kinstall apply " + j.inventory.Path + " -skip-unreachable`"
+		renew = "`kinstall apply " + j.file + " -skip-unreachable`"
 		if f := j.Plan.SkipUnreachable().Diff(j.Observed).PostponedRenewal(); f != nil {
 			j.find(Error, f.Code, "", f.Summary, f.Hint)
 			delete(due, byApply)
@@ -86,7 +86,7 @@ func (j *judge) ends() {
 	}
 	j.due(due[byKubelet], "the kubelet has not renewed the certificate; `journalctl -u kubelet` shows why, and "+apply+" renews it")
 	for _, p := range j.AuthoritiesEnding() {
-		j.find(Warning, p.Code, "", p.Summary, "`kinstall plan "+j.inventory.Path+"` explains how to renew it")
+		j.find(Warning, p.Code, "", p.Summary, "`kinstall plan "+j.file+"` explains how to renew it")
 	}
 }
 

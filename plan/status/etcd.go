@@ -76,7 +76,7 @@ func (j *judge) etcd() {
 	for _, alarm := range e.Alarms {
 		hint := ""
 		if strings.HasPrefix(alarm, "NOSPACE") {
-			hint = "the database has reached its quota and rejects writes: `kinstall plan " + j.inventory.Path + "` shows how to free space"
+			hint = "the database has reached its quota and rejects writes: `kinstall plan " + j.file + "` shows how to free space"
 		}
 		j.find(Critical, "etcd-alarm", "", "etcd has raised the alarm "+alarm, hint)
 	}
@@ -84,7 +84,7 @@ func (j *judge) etcd() {
 	case len(e.Alarms) > 0 || e.Size*100 < e.Quota*largeDatabase:
 	case e.InUse*2 < e.Quota:
 		j.find(Warning, "etcd-fragmented", "", fmt.Sprintf("etcd's database has %s in use, but takes %s of its %s quota", Size(e.InUse), Size(e.Size), Size(e.Quota)),
-			"`kinstall apply "+j.inventory.Path+"` defragments it, if all members are healthy")
+			"`kinstall apply "+j.file+"` defragments it, if all members are healthy")
 	default:
 		j.find(Warning, "etcd-almost-full", "", fmt.Sprintf("etcd's database uses %s of its %s quota", Size(e.Size), Size(e.Quota)),
 			"raise quota-backend-bytes in the inventory's etcd { args } before etcd starts to reject writes")
@@ -103,7 +103,7 @@ func (j *judge) noQuorumHint(found fact.EtcdMembers) string {
 	case 2*len(running) > len(found.Members):
 		return "enough members run (" + strings.Join(running, ", ") + "), so do not restore: `journalctl -u etcd` shows why they elect no leader. They must reach each other on port 2380"
 	case !slices.ContainsFunc(found.Members, func(m fact.EtcdMember) bool { _, reached := j.Observed.Learnt(m.Name); return !reached }):
-		return "`kinstall apply " + j.inventory.Path + "` starts the other members, or says why it can't"
+		return "`kinstall apply " + j.file + "` starts the other members, or says why it can't"
 	}
-	return "start the machines of the other members; if they are permanently lost, `kinstall restore " + j.inventory.Path + " -from HOST` restores the cluster from a remaining member"
+	return "start the machines of the other members; if they are permanently lost, `kinstall restore " + j.file + " -from HOST` restores the cluster from a remaining member"
 }

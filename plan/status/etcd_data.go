@@ -32,7 +32,7 @@ func (j *judge) etcdData() {
 		if plan.LacksData(j.inventory, facts) {
 			t = trouble{text: etcdUnit + " does not start without its data"}
 			if quorum {
-				t.hint = "move the data back or mount its disk; if the data is lost, `kinstall apply " + j.inventory.Path + "` replaces the member"
+				t.hint = "move the data back or mount its disk; if the data is lost, `kinstall apply " + j.file + "` replaces the member"
 			}
 		} else {
 			t.text = because(t.text, crashMessage(fact.CrashLine(unit.Log)))

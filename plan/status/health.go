@@ -52,7 +52,7 @@ func (j *judge) deletedBinaries() {
 		record, _ := facts.Host.State.Record(string(a.ID()))
 		for _, m := range a.Members {
 			if file, err := facts.File(m.To); err == nil && !file.Exists && record.Files[m.To] != "" {
-				j.find(Error, "binary-deleted", item.Step.Host, m.To+" was deleted", "`kinstall apply "+j.inventory.Path+"` installs it again")
+				j.find(Error, "binary-deleted", item.Step.Host, m.To+" was deleted", "`kinstall apply "+j.file+"` installs it again")
 				break
 			}
 		}
@@ -120,7 +120,7 @@ func (j *judge) memberUnknown(host string) bool {
 	closed := j.Observed.Hosts[host].SSH.Closed
 	if len(closed) > 0 {
 		j.find(Unknown, "ssh-forwarding", host, "could not check its etcd member: sshd does not forward connections to "+strings.Join(closed, ", "),
-			"`kinstall plan "+j.inventory.Path+"` shows the setting to change")
+			"`kinstall plan "+j.file+"` shows the setting to change")
 	}
 	return len(closed) > 0
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -90,7 +91,7 @@ func programsInTrouble(d *plan.Delta) map[process]trouble {
 			}
 			if name, text = r.Name, unit.Trouble(); text == "" && !unit.Running() && !unit.Starting() {
 				if text = "is " + unit.ActiveState; r.Name != etcdUnit { // etcd may have stopped for lack of data
-					hint = "`kinstall apply " + d.Plan.Inventory.Path + "` starts it"
+					hint = "`kinstall apply " + model.ShellWord(d.Plan.Inventory.Path) + "` starts it"
 				}
 			} else if text != "" && item.Change.Hint == "" && r.Name != etcdUnit {
 				text = withOutput(text, d.Observed.Facts(item.Step.Host), r.Name)

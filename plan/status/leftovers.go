@@ -22,7 +22,7 @@ func (j *judge) staleRules() {
 		if backend, _ := j.Observed.Facts(host).Condition(staleRulesQuery); len(backend) > 0 {
 			j.find(Error, "iptables-stale-rules", host,
 				fmt.Sprintf("iptables-%s has stale rules of kube-proxy, which may send traffic to pods that no longer exist", backend[0]),
-				fmt.Sprintf("`iptables-%s -t nat -S` lists them, and `kinstall reboot %s -limit %s` removes them", backend[0], j.inventory.Path, host))
+				fmt.Sprintf("`iptables-%s -t nat -S` lists them, and `kinstall reboot %s -limit %s` removes them", backend[0], j.file, host))
 		}
 	}
 }

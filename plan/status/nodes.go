@@ -21,7 +21,7 @@ func (j *judge) nodes() {
 		}
 		if !found.Exists {
 			if j.installed(host.Name) {
-				j.find(Error, "node-not-registered", host.Name, "is not registered as a node", "`kinstall apply "+j.inventory.Path+"` registers it again")
+				j.find(Error, "node-not-registered", host.Name, "is not registered as a node", "`kinstall apply "+j.file+"` registers it again")
 			}
 			continue
 		}

@@ -26,10 +26,10 @@ func (j *judge) reboots() {
 		}
 	}
 	if len(required) > 0 {
-		j.doc.Notes = append(j.doc.Notes, fmt.Sprintf("a reboot is required on %s: run `kinstall reboot %s -if-required`", someHosts(required), j.inventory.Path))
+		j.doc.Notes = append(j.doc.Notes, fmt.Sprintf("a reboot is required on %s: run `kinstall reboot %s -if-required`", someHosts(required), j.file))
 	}
 	if len(open) > 0 {
-		j.doc.Notes = append(j.doc.Notes, fmt.Sprintf("a rolling reboot has not finished on %s: if it was interrupted, `kinstall reboot %s` resumes it", someHosts(open), j.inventory.Path))
+		j.doc.Notes = append(j.doc.Notes, fmt.Sprintf("a rolling reboot has not finished on %s: if it was interrupted, `kinstall reboot %s` resumes it", someHosts(open), j.file))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -111,6 +112,7 @@ func (doc *Document) Unreachable() bool {
 type judge struct {
 	*plan.Delta
 	inventory *inventory.Inventory
+	file      string // the path of the inventory, quoted for a command in a hint
 	failed    map[resource.Check]error
 	doc       Document
 	programs  map[process]trouble // failing processes that are not reported yet
@@ -120,7 +122,7 @@ type judge struct {
 // error of each failed health check; see Checks.
 func New(d *plan.Delta, failed map[resource.Check]error) Document {
 	inv := d.Plan.Inventory
-	j := &judge{Delta: d, inventory: inv, failed: failed, programs: programsInTrouble(d)}
+	j := &judge{Delta: d, inventory: inv, file: model.ShellWord(inv.Path), failed: failed, programs: programsInTrouble(d)}
 	j.doc = Document{
 		FormatVersion: FormatVersion, Cluster: inv.Cluster.Name, Findings: []Finding{}, Hosts: []Host{}, Ends: []End{},
 		Changes: d.Summary().Changes() + len(d.Later), Problems: len(d.Problems),
@@ -133,7 +135,7 @@ func New(d *plan.Delta, failed map[resource.Check]error) Document {
 	}
 	j.hosts()
 	if len(d.Unreachable) == 0 && !slices.ContainsFunc(j.doc.Hosts, func(h Host) bool { return !h.New }) {
-		j.find(Critical, "not-installed", "", "nothing is installed yet", "run `kinstall apply "+inv.Path+"` to install the cluster")
+		j.find(Critical, "not-installed", "", "nothing is installed yet", "run `kinstall apply "+j.file+"` to install the cluster")
 	} else if p := d.Plan.CheckPKI(d.Observed); p != nil { // the cluster was not queried
 		j.find(Unknown, p.Code, p.Host, p.Summary, p.Hint)
 	} else {

@@ -295,3 +295,23 @@ func golden(t *testing.T, name string, got []byte) {
 		t.Errorf("%s (-want +got):\n%s", path, diff)
 	}
 }
+
+func TestHintsQuoteTheInventory(t *testing.T) {
+	quoted := 0
+	for _, s := range stories {
+		w := newWorld(t)
+		s.change(w)
+		w.delta().Plan.Inventory.Path = "my cluster.hcl"
+		text, err := json.Marshal(status.New(w.delta(), w.failed))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if bytes.Contains(text, []byte(" my cluster.hcl")) {
+			t.Errorf("%s: the path is not quoted", s.name)
+		}
+		quoted += bytes.Count(text, []byte("'my cluster.hcl'"))
+	}
+	if quoted == 0 {
+		t.Error("no hint names the inventory")
+	}
+}

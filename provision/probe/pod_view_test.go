@@ -212,3 +212,21 @@ func TestMissingServiceRules(t *testing.T) {
 		}
 	}
 }
+
+// Cilium can deny a connection to a Service without backends. An error of nsenter says nothing about the network.
+func TestDeniedConnection(t *testing.T) {
+	for message, want := range map[string]fact.Reply{
+		"bash: connect: Operation not permitted":                            fact.Silent,
+		"nsenter: reassociate to namespace failed: Operation not permitted": "",
+	} {
+		m := viewMachine(t, shells(t)["sh"], nil)
+		m.program(t, "nsenter", "echo '"+message+"' >&2; exit 1")
+		set, err := m.probe(t, viewQuery())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if view, _ := set.PodView(checkedPod); view.API != want {
+			t.Errorf("%s: got %q, want %q", message, view.API, want)
+		}
+	}
+}

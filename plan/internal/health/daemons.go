@@ -36,7 +36,7 @@ func (j *judge) daemons() {
 			j.restartIfSettled("daemon-hangs", host, unit, "does not answer its health check")
 		}
 		view, _ := facts.PodView(component.CheckPods)
-		if (view.API == fact.Silent || view.API == fact.Refuses) && slices.Contains(view.Evidence, "no-rules") && j.Plan.Inventory.KubeProxy.Mode != component.ProxyIPVS && j.hasReconnected(host) {
+		if (view.API == fact.Silent || view.API == fact.Refuses) && lacksServiceRules(j.Plan.Inventory, view) && j.hasReconnected(host) {
 			j.restartIfSettled("service-rules-missing", host, layout.KubeProxyUnit, "has lost its rules for Services")
 		}
 	}

@@ -70,7 +70,7 @@ func (j *judge) report(code, host, summary, hint string) {
 // reportRepair reports a defect that the given step repairs. The hint is the apply command followed
 // by the text in action, such as "restarts CoreDNS".
 func (j *judge) reportRepair(code, host, summary string, step *model.Item, action string) {
-	j.Health = append(j.Health, model.HealthFinding{Code: code, Host: host, Summary: summary, Hint: "`kinstall apply " + j.Plan.Inventory.Path + "` " + action, Repair: step.Step.ID(), Work: step.Change.Repair})
+	j.Health = append(j.Health, model.HealthFinding{Code: code, Host: host, Summary: summary, Hint: "`kinstall apply " + model.ShellWord(j.Plan.Inventory.Path) + "` " + action, Repair: step.Step.ID(), Work: step.Change.Repair})
 }
 
 func (j *judge) unknown(code, host, what, why, hint string) {

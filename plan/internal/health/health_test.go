@@ -203,7 +203,11 @@ func TestStalledKubeletAfterRestartOfEtcd(t *testing.T) {
 		for _, h := range p.Inventory.With(inventory.RoleEtcd) {
 			c.put(h.Name, fact.KindUnit, layout.EtcdService, fact.Unit{ActiveState: "active", Age: etcdAge})
 		}
-		items := plantest.ItemsOf(c.delta())
+		d := c.delta()
+		if hint := d.Health[0].Hint; strings.Contains(hint, "also restarts") != (want == resource.Restart) {
+			t.Errorf("etcd started %s ago: got the hint %q", etcdAge, hint)
+		}
+		items := plantest.ItemsOf(d)
 		for _, id := range []plan.StepID{plan.NewStepID("huashan", layout.UnitID(layout.KubeProxyUnit)), plan.NewStepID(plan.Cluster, component.DNSDeployment)} {
 			if got := items[id].Change.Action; got != want {
 				t.Errorf("etcd started %s ago: %s: got %s, want %s", etcdAge, id, got, want)

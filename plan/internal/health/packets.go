@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/podnetwork"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -86,4 +87,19 @@ func (e evidence) explainLoss(inv *inventory.Inventory, cluster fact.Set) string
 		traffic = tunnel
 	}
 	return hint + e.uncounted() + " kinstall can't see the network between the hosts, which must allow " + traffic + " (docs/guides/networks.md)"
+}
+
+// lacksServiceRules reports whether kube-proxy should have a firewall rule for the API, and has none.
+func lacksServiceRules(inv *inventory.Inventory, view fact.PodView) bool {
+	return slices.Contains(view.Evidence, "no-rules") && inv.KubeProxy.Mode != component.ProxyIPVS && inv.KubeProxy.Mode != component.ProxyNone
+}
+
+// mayLackEndpoints reports whether a Service without endpoints can explain a refused connection.
+// IPVS and networks such as Cilium refuse it without a firewall rule.
+func mayLackEndpoints(inv *inventory.Inventory, view fact.PodView) bool {
+	byFirewall := slices.ContainsFunc(view.Evidence, func(line string) bool {
+		return strings.HasPrefix(line, "counted ") && strings.Contains(strings.ToLower(line), " reject")
+	})
+	withoutRule := inv.KubeProxy.Mode == component.ProxyIPVS || !inv.Network.Bridged()
+	return slices.Contains(view.Evidence, "no-endpoints") || withoutRule && !byFirewall
 }

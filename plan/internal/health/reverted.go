@@ -24,7 +24,7 @@ func (j *judge) revertedHosts() {
 	for _, host := range j.Plan.HostNames {
 		if why := reverted.Evidence(j.View, host); why != "" {
 			back[host] = true
-			j.report(reverted.CodeHost, host, "went back in time: "+why, "`kinstall apply "+j.Plan.Inventory.Path+"` brings it forward; see docs/guides/disaster-recovery.md#revert-a-vm-snapshot")
+			j.report(reverted.CodeHost, host, "went back in time: "+why, "`kinstall apply "+model.ShellWord(j.Plan.Inventory.Path)+"` brings it forward; see docs/guides/disaster-recovery.md#revert-a-vm-snapshot")
 		}
 	}
 	if len(members) == 0 || !j.Plan.Inventory.Kubernetes() {
@@ -46,7 +46,7 @@ func (j *judge) revertedHosts() {
 	if step := j.restartClients("restart: its cache is newer than etcd's data"); step != nil {
 		j.reportRepair("etcd-reverted", model.Cluster, summary, step, "restarts the kubelets, kube-proxy and CoreDNS, which stops the pods that the API no longer has. "+own)
 	} else {
-		j.report("etcd-reverted", model.Cluster, summary, "run `kinstall apply "+j.Plan.Inventory.Path+"`. "+own)
+		j.report("etcd-reverted", model.Cluster, summary, "run `kinstall apply "+model.ShellWord(j.Plan.Inventory.Path)+"`. "+own)
 	}
 }
 
@@ -128,6 +128,8 @@ func (j *judge) stalledKubelets() {
 	if slices.ContainsFunc(j.Plan.Inventory.Nodes(), func(h *inventory.Host) bool {
 		return reported[h.Name] && !h.Has(inventory.RoleEtcd) && j.etcdStartedWithin(j.unitUptime(h.Name, layout.KubeletUnit))
 	}) {
-		j.restartClients("restart: its cache may be outdated, because a kubelet stalled after a restart of etcd")
+		if j.restartClients("restart: its cache may be outdated, because a kubelet stalled after a restart of etcd") != nil {
+			j.Health[len(j.Health)-1].Hint += ". Because etcd has restarted, the apply also restarts the other Kubernetes components that may be stalled"
+		}
 	}
 }

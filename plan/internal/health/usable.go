@@ -134,9 +134,8 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 				narrow = append(narrow, node)
 			}
 		}
-		// After a restart of the API, kube-proxy rejects connections until it has read the endpoints
-		// again. In ipvs mode, it needs no rule for that.
-		catchingUp := !settled && (slices.Contains(view.Evidence, "no-endpoints") || inv.KubeProxy.Mode == component.ProxyIPVS)
+		// After a restart of the API, a node rejects connections until it has read the endpoints again.
+		catchingUp := !settled && mayLackEndpoints(inv, view)
 		fails := func(reply fact.Reply) bool { return reply == fact.Silent || reply == fact.Refuses && !catchingUp }
 		noAPI := served && fails(view.API)
 		switch trouble := found.Trouble(); {
@@ -152,10 +151,10 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 			say("pods-cant-reach-pods", lostHint(), "pods there can't reach pods on %s", strings.Join(unreached, ", "))
 		case len(narrow) > 0:
 			say("pods-lose-large-packets", clues().explainLargeLoss(), "pods there can't send full-size packets to pods on %s", strings.Join(narrow, ", "))
-		case noAPI && inv.KubeProxy.Mode == component.ProxyNone:
+		case noAPI && view.API == fact.Silent && inv.KubeProxy.Mode == component.ProxyNone:
 			say("pods-cant-reach-api", "without kube-proxy, the pod network must implement Services: turn on its kube-proxy replacement, or remove `mode = \"none\"` from the kube_proxy block",
 				"pods there can't reach the API at its service address")
-		case noAPI && fails(view.Host) && slices.Contains(view.Evidence, "no-rules"):
+		case noAPI && fails(view.Host) && lacksServiceRules(inv, view):
 			say("pods-cant-reach-api", "the host can't reach that address either, so kube-proxy may have failed to write its rules: read `journalctl -u kube-proxy` on the node, and run `systemctl restart kube-proxy`",
 				"pods there can't reach the API at its service address")
 		case noAPI:

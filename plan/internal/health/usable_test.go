@@ -60,6 +60,8 @@ func TestFailuresThatBreakPods(t *testing.T) {
 	noEndpoints := view(fact.PodView{API: fact.Refuses, DNS: fact.Refuses, Evidence: []string{"no-endpoints"}})
 	external := func(inv *inventory.Inventory) { inv.Network.Kind = inventory.NetworkExternal }
 	own := func(inv *inventory.Inventory) { external(inv); inv.KubeProxy.Mode = component.ProxyNone }
+	ipvs := func(inv *inventory.Inventory) { inv.KubeProxy.Mode = component.ProxyIPVS }
+	noAPI := "node " + first + ": pods there can't reach the API at its service address"
 	for _, tt := range []struct {
 		name      string
 		inventory func(*inventory.Inventory)
@@ -84,13 +86,18 @@ func TestFailuresThatBreakPods(t *testing.T) {
 			o.Hosts[second] = plan.Observation{Err: errors.New("no route to host")}
 		}},
 		{name: "who refuses is reached", found: view(fact.PodView{API: fact.Answers, DNS: fact.Answers, Peers: map[string]fact.Reply{"10.244.0.2": fact.Refuses}})},
-		{name: "the API", found: view(fact.PodView{API: fact.Silent, DNS: fact.Silent}), want: "node " + first + ": pods there can't reach the API at its service address", hint: "the cause is unknown"},
-		{name: "no Service rules", found: view(fact.PodView{API: fact.Silent, Host: fact.Silent, DNS: fact.Silent, Evidence: []string{"no-rules"}}), want: "node " + first + ": pods there can't reach the API at its service address", hint: "`systemctl restart kube-proxy`"},
+		{name: "the API", found: view(fact.PodView{API: fact.Silent, DNS: fact.Silent}), want: noAPI, hint: "the cause is unknown"},
+		{name: "no Service rules", found: view(fact.PodView{API: fact.Silent, Host: fact.Silent, DNS: fact.Silent, Evidence: []string{"no-rules"}}), want: noAPI, hint: "`systemctl restart kube-proxy`"},
 		{name: "a firewall rejects Services", found: view(fact.PodView{API: fact.Refuses, Host: fact.Silent, Evidence: []string{"counted -j REJECT"}}),
-			want: "node " + first + ": pods there can't reach the API at its service address", hint: "by `-j REJECT`"},
+			want: noAPI, hint: "by `-j REJECT`"},
 		{name: "no endpoints, and the API's age is unknown", found: noEndpoints},
 		{name: "no endpoints after a restart of the API", found: all(noEndpoints, apiAge(time.Minute))},
-		{name: "no endpoints", found: all(noEndpoints, apiAge(time.Hour)), want: "node " + first + ": pods there can't reach the API at its service address", hint: "has no endpoints"},
+		{name: "no endpoints", found: all(noEndpoints, apiAge(time.Hour)), want: noAPI, hint: "has no endpoints"},
+		{name: "the pod network refuses after a restart of the API", inventory: external, found: all(view(fact.PodView{API: fact.Refuses}), apiAge(time.Minute))},
+		{name: "the pod network refuses", inventory: own, found: all(view(fact.PodView{API: fact.Refuses}), apiAge(time.Hour)), want: noAPI, hint: "the cause is unknown"},
+		{name: "ipvs refuses after a restart of the API", inventory: ipvs, found: view(fact.PodView{API: fact.Refuses})},
+		{name: "ipvs, and a firewall rejects Services", inventory: ipvs, found: view(fact.PodView{API: fact.Refuses, Host: fact.Refuses, Evidence: []string{"no-rules", "counted -j REJECT"}}),
+			want: noAPI, hint: "by `-j REJECT`"},
 		{name: "a firewall rejects DNS", found: view(fact.PodView{API: fact.Answers, DNS: fact.Refuses}), want: "node " + first + ": pods there get no answer from cluster DNS"},
 		{name: "a firewall drops large packets", found: view(fact.PodView{Peers: map[string]fact.Reply{"10.244.0.2": fact.OnlySmall}, Evidence: []string{"counted length > 1400 drop"}}),
 			want: "node " + first + ": pods there can't send full-size packets to pods on " + second, hint: "by `length > 1400 drop`"},
@@ -100,7 +107,7 @@ func TestFailuresThatBreakPods(t *testing.T) {
 			}
 			dns()(o)
 		}},
-		{name: "service addresses of the user's own", inventory: own, found: view(fact.PodView{API: fact.Silent}), want: "node " + first + ": pods there can't reach the API at its service address"},
+		{name: "service addresses of the user's own", inventory: own, found: view(fact.PodView{API: fact.Silent}), want: noAPI},
 		{name: "no default route", found: view(fact.PodView{API: fact.Answers, Host: fact.Silent, DNS: fact.Answers}),
 			want: "node " + first + ": processes on the host can't reach the API at its service address, although its pods can", hint: "`ip route add 10.96.0.0/12 dev INTERFACE`"},
 		{name: "cluster DNS is down", found: view(fact.PodView{API: fact.Answers, DNS: fact.Silent}), want: "node " + first + ": pods there get no answer from cluster DNS"},

@@ -53,7 +53,7 @@ func expiringCAs(p *model.Index, observed model.Observed, rotating string, effec
 			"openssl x509 -in %[2]s-ca.crt -signkey %[4]s -days %[3]d -out %[2]s-ca.new && mv %[2]s-ca.new %[2]s-ca.crt",
 			p.Inventory.PKI.Dir, a.Name, int(a.Validity/(24*time.Hour)), KeyToSignWith(p.Inventory, a))
 		if left > 0 {
-			hint = fmt.Sprintf("`kinstall rotate %s %s` replaces the CA while the cluster keeps running", p.Inventory.Path, a.Name)
+			hint = fmt.Sprintf("`kinstall rotate %s %s` replaces the CA while the cluster keeps running", model.ShellWord(p.Inventory.Path), a.Name)
 		}
 		if a.Remote || !a.SelfSigned() {
 			hint = fmt.Sprintf("get a new CA certificate for the same key, and replace %s/%s-ca.crt with it: the certificates that the CA signed stay valid, and apply copies the new one to the hosts", p.Inventory.PKI.Dir, a.Name)

@@ -196,13 +196,13 @@ from_pod() {
 }
 
 # verdict STATUS REPLY WHAT classifies a connection attempt. A refused connection proves
-# that packets pass in both directions. An "unreachable" or "no route" error is treated
+# that packets pass in both directions. An unreachable or forbidden address is treated
 # like a timeout, although it arrives as fast as a refusal.
 verdict() {
 	case $1$2 in
 	0*) echo "view $view $3 answers" ;;
 	*refused*) echo "view $view $3 refuses" ;;
-	124* | 137* | *nreachable* | *'o route to host'*) echo "view $view $3 silent" ;;
+	124* | 137* | *nreachable* | *'o route to host'* | *'connect: Operation not permitted'*) echo "view $view $3 silent" ;;
 	esac
 }
 
