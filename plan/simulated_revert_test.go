@@ -175,8 +175,8 @@ func TestRecoveryNeedsAMajority(t *testing.T) {
 		if problem := p.CheckRecovery(observed); problem == nil || problem.Code != "pki-unconfirmed" {
 			m.t.Fatalf("one of three answers: %v", problem)
 		}
-		if problem := m.compile(d, "").CheckRecovery(observed); problem != nil {
-			m.t.Fatalf("no key would change: %v", problem)
+		if problem := m.compile(d, "").CheckRecovery(observed); problem == nil {
+			m.t.Fatalf("one of three nodes may overwrite the lock file")
 		}
 	})
 }

@@ -122,8 +122,8 @@ func CheckRecovery(p *model.Index, observed model.Observed) *model.Problem {
 		return &model.Problem{Code: "pki-unconfirmed", Host: model.Operator, Summary: "can't tell whether the control plane's keys are current, because no worker answers: " + model.FirstNames(silent),
 			Hint: "make a worker reachable. If the control plane was not reverted to a VM snapshot, you can add -replace"}
 	}
-	if silent := unreachableMajority(p, observed); differs != nil && len(silent) > 0 {
-		return &model.Problem{Code: "pki-unconfirmed", Host: model.Operator, Summary: "can't tell whether the copy's keys are current, because too few control-plane nodes answer; unreachable: " + model.FirstNames(silent),
+	if silent := unreachableMajority(p, observed); len(silent) > 0 {
+		return &model.Problem{Code: "pki-unconfirmed", Host: model.Operator, Summary: "can't tell whether the copy's keys and lock file are current, because too few control-plane nodes answer; unreachable: " + model.FirstNames(silent),
 			Hint: "make a majority of the control plane reachable. If the nodes that answer were not reverted to a VM snapshot, you can add -replace"}
 	}
 	return nil
