@@ -66,12 +66,30 @@ func TestStateDiagnoses(t *testing.T) {
 			w.reports(t, c.want)
 		})
 	}
+	t.Run("a blackhole route", func(t *testing.T) {
+		const routes = `for subnet in $(ip route | grep -o '^10.244.*/24 via' | cut -d / -f 1); do ip route $0 blackhole $subnet/25; done`
+		w.ssh(t, "huashan", strings.Replace(routes, "$0", "add", 1))
+		defer w.ssh(t, "huashan", strings.Replace(routes, "$0", "del", 1))
+		w.reports(t, "overrides it: `blackhole 10.244.")
+	})
+	pod := w.mustKubectl(t, "-n", "kube-system", "get", "pods", "-l", "k8s-app=kube-dns", "-o", "jsonpath={.items[0].status.podIP}")
+	for want, rule := range map[string]string{
+		"some queries from pods to cluster DNS fail": "FORWARD -d " + pod + " -p udp -j REJECT",
+		"some connections from pods to the API fail": "FORWARD -p tcp --syn --dport 6443 -m statistic --mode nth --every 3 --packet 0 -j REJECT --reject-with tcp-reset",
+	} {
+		t.Run(want, func(t *testing.T) {
+			w.ssh(t, "huashan", "iptables -I "+rule)
+			defer w.ssh(t, "huashan", "iptables -D "+rule)
+			w.reports(t, want, "-j REJECT")
+		})
+	}
 	for _, c := range []struct {
 		name, host, fault string
 		want              []string
 	}{
 		{"hanging daemons", "huashan", "systemctl kill -s STOP kubelet kube-proxy", []string{"kubelet.service runs, but does not answer", "kube-proxy.service runs, but does not answer"}},
 		{"lost rules and a deleted plugin", "kunlun", "iptables -t nat -F KUBE-SERVICES; rm /opt/cni/bin/bridge", []string{"has lost its rules", "/opt/cni/bin/bridge was deleted"}},
+		{"a plugin's mode", "kunlun", "chmod -x /opt/cni/bin/bridge", []string{"/opt/cni/bin/bridge is empty or not executable"}},
 	} {
 		t.Run("apply repairs "+c.name, func(t *testing.T) {
 			w.ssh(t, c.host, c.fault)

@@ -41,8 +41,19 @@ func (j *judge) problems() {
 	}
 }
 
-// deletedBinaries reports the installed programs that are missing. The next pod or restart may need them.
-func (j *judge) deletedBinaries() {
+// partialLosses reports the Services that fail only at times. It must run last, because any other
+// failure, such as a node that is down, may explain that.
+func (j *judge) partialLosses() {
+	if slices.ContainsFunc(j.doc.Findings, func(f Finding) bool { return f.Severity != Warning }) {
+		return
+	}
+	for _, f := range health.PartialLosses(j.inventory, j.Observed) {
+		j.find(Error, f.Code, f.Host, f.Summary, f.Hint)
+	}
+}
+
+// brokenBinaries reports the installed programs that can't run. The next pod or restart may need them.
+func (j *judge) brokenBinaries() {
 	for _, item := range j.Items {
 		a, ok := item.Step.Resource.(resource.Artifact)
 		if !ok {
@@ -51,8 +62,17 @@ func (j *judge) deletedBinaries() {
 		facts := j.Observed.Facts(item.Step.Host)
 		record, _ := facts.Host.State.Record(string(a.ID()))
 		for _, m := range a.Members {
-			if file, err := facts.File(m.To); err == nil && !file.Exists && record.Files[m.To] != "" {
-				j.find(Error, "binary-deleted", item.Step.Host, m.To+" was deleted", "`kinstall apply "+j.file+"` installs it again")
+			file, err := facts.File(m.To)
+			if err != nil || record.Files[m.To] == "" {
+				continue
+			}
+			hint := "`kinstall apply " + j.file + "` installs it again"
+			if !file.Exists {
+				j.find(Error, "binary-deleted", item.Step.Host, m.To+" was deleted", hint)
+				break
+			}
+			if m.Own().Mode&0o111 != 0 && (file.Mode&0o111 == 0 || file.SHA256 == resource.SHA256(nil)) {
+				j.find(Error, "binary-damaged", item.Step.Host, m.To+" is empty or not executable", hint)
 				break
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/health"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"slices"
 )
 
 // Queries returns the part of QueriesFor that does not depend on the inventory.
@@ -14,5 +15,5 @@ func Queries() []fact.Query {
 
 // QueriesFor returns the queries that New needs from each host, in addition to those of the plan.
 func QueriesFor(inv *inventory.Inventory) []fact.Query {
-	return append(Queries(), health.UpstreamQueries(inv, health.UpstreamsQuery)...)
+	return slices.Concat(Queries(), health.UpstreamQueries(inv, health.UpstreamsQuery), health.EndpointQueries(inv))
 }

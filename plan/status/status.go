@@ -139,7 +139,7 @@ func New(d *plan.Delta, failed map[resource.Check]error) Document {
 	} else if p := d.Plan.CheckPKI(d.Observed); p != nil { // the cluster was not queried
 		j.find(Unknown, p.Code, p.Host, p.Summary, p.Hint)
 	} else {
-		j.deletedBinaries()
+		j.brokenBinaries()
 		j.slowDisks()
 		if !j.etcdUnknown() {
 			j.etcd()
@@ -155,6 +155,7 @@ func New(d *plan.Delta, failed map[resource.Check]error) Document {
 		j.ends()
 		j.reboots()
 		j.problems()
+		j.partialLosses()
 		for _, p := range j.IdlePolicies() {
 			j.doc.Notes = append(j.doc.Notes, p.Summary)
 		}

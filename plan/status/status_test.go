@@ -98,6 +98,11 @@ var stories = []struct {
 	{"a virtual kubelet", func(w *world) {
 		w.observed.Cluster.Put(fact.NodesKey, map[string]fact.Node{"virtual": {Ready: true, Taints: []fact.Taint{{Key: "provider", Effect: "NoSchedule"}}}})
 	}, "healthy: cluster production, Kubernetes 1.37.3, 7 hosts, 2026-12-21 09:26:53 UTC", false},
+	{"one API endpoint is blocked", func(w *world) { w.partialLoss() }, "error:    worker-1: some connections from pods to the API fail", false},
+	{"an API endpoint fails after a restart", func(w *world) {
+		w.partialLoss()
+		w.pod("master-1", "kube-apiserver", fact.Pod{UID: "1", Running: true, Age: time.Minute})
+	}, "healthy: cluster production, Kubernetes 1.37.3, 7 hosts, 2026-12-21 09:26:53 UTC", false},
 	{"stale iptables rules", func(w *world) { w.put("worker-1", fact.KindCondition, "stale-rules", []string{"legacy"}) },
 		"error:    worker-1: iptables-legacy has stale rules of kube-proxy, which may", false},
 	{"a node is under pressure", func(w *world) {
@@ -128,6 +133,7 @@ var stories = []struct {
 	}, "error:    balancer-2: nginx.service is inactive [component-down]", false},
 	{"a host is down", func(w *world) {
 		w.host("master-1", unreachable)
+		w.partialLoss()
 		w.members.Members[0].Healthy, w.members.Leader = false, 2
 		w.node("master-1", fact.Node{Message: "Kubelet stopped posting node status."})
 	}, "error:    master-1: can't be reached: connect to 192.168.10.11:22: no route to", true},

@@ -208,3 +208,9 @@ func (w *world) delta() *plan.Delta {
 	}
 	return w.plan.Diff(w.observed)
 }
+
+// partialLoss lets some connections from worker-1 to the API fail.
+func (w *world) partialLoss() {
+	w.put("worker-1", fact.KindPodView, "kube-system/network-check", fact.PodView{API: fact.Answers, DNS: fact.Answers})
+	w.put("worker-1", fact.KindCondition, "service-endpoints", []string{"fails tcp"})
+}

@@ -63,6 +63,8 @@ func (e evidence) explainLoss(inv *inventory.Inventory, cluster fact.Set) string
 		return "forwarding is off: " + e.list("forwarding") + ". Set it to 1 with `sysctl -w`, and remove any line that turns forwarding off from /etc/sysctl.conf and /etc/sysctl.d"
 	case len(e["route"]) > 0 && inv.Network.Bridged():
 		return "the route to a pod is missing: " + e.list("route") + ". `kinstall plan` shows whether the routes or the network's daemon have changed, and `kinstall apply` restores them"
+	case len(e["overridden"]) > 0:
+		return "the route to a pod exists, but another route or a routing rule overrides it: " + e.list("overridden") + ". Find it there with `ip route show table all` and `ip rule`, and delete it if nothing needs it"
 	case len(e["ping"]) > 0 && len(e["offload"]) > 0:
 		return "ping arrives and TCP does not, through a tunnel with checksum offload on vmxnet3: " + e.list("offload") + ". Run `ethtool -K INTERFACE tx-checksum-ip-generic off` on each node; see docs/guides/status.md#lost-packets"
 	}
@@ -72,7 +74,7 @@ func (e evidence) explainLoss(inv *inventory.Inventory, cluster fact.Set) string
 		hosts = append(hosts, found.host)
 	}
 	if len(e["counted"]) > 0 {
-		hint = "packets were dropped during the test, by " + e.list("counted") + ". Other traffic can raise these counters too."
+		hint = "packets were dropped during the test, by " + e.list("counted") + ". Other traffic can raise these counters too. If such a rule matches the pods' traffic, remove it or allow that traffic."
 	} else if len(hosts) > 0 {
 		hint += " On " + model.FirstNames(hosts) + ", forwarding is on, and no counter of dropped packets rose."
 	}

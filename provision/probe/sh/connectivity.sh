@@ -83,28 +83,31 @@ neighbor() {
 pod_view() {
 	view=$1 api=$3 dns=$4 question=$5
 	echo "view $view"
-	if ! has bash || ! has nsenter || ! has timeout; then return; fi
-	newest=$(
-		set +f
-		ls -1dt "$pod_logs/$2"-?????_* 2>/dev/null | head -n 1
-	)
-	if [ -z "$newest" ]; then return; fi
-	pod_uid "$newest"
-	own=$(readlink /proc/self/ns/net)
-	pid=
-	for path in $(cd "$processes" && set +f && grep -s -l "pod$(echo "$uid" | tr - .)" [0-9]*/cgroup); do
-		namespace=$(readlink "$processes/${path%%/*}/ns/net") || continue
-		if [ "$namespace" != "$own" ]; then
-			pid=${path%%/*}
-			break
-		fi
-	done
-	if [ -z "$pid" ]; then return; fi
+	find_pod_network "$2" || return 0
 	shift 5
 	patience=10
 	results=$(pod_tests "$@")
 	[ -z "$results" ] || echo "$results"
 	case $results in *silent* | *small* | *'api refuses'* | *'dns refuses'*) lost_packets "$@" 2>/dev/null | tr -d '\000' | cut -c -200 | sed "s/^/view $view evidence /" ;; esac
+}
+
+# find_pod_network NAMESPACE_NAME sets pid to a process in the network namespace of a
+# DaemonSet's newest pod. It also fails if the host lacks the programs to connect from there.
+find_pod_network() {
+	has bash && has nsenter && has timeout || return
+	newest=$(
+		set +f
+		ls -1dt "$pod_logs/$1"-?????_* 2>/dev/null | head -n 1
+	)
+	[ -n "$newest" ] || return
+	pod_uid "$newest"
+	own=$(readlink /proc/self/ns/net)
+	for path in $(cd "$processes" && set +f && grep -s -l "pod$(echo "$uid" | tr - .)" [0-9]*/cgroup); do
+		pid=${path%%/*}
+		namespace=$(readlink "$processes/$pid/ns/net") || continue
+		if [ "$namespace" != "$own" ]; then return 0; fi
+	done
+	return 1
 }
 
 pod_tests() {

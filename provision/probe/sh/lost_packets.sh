@@ -15,7 +15,7 @@ lost_packets() {
 	if [ "$family" = ip6 ] && grep -qx 0 /proc/sys/net/ipv6/conf/all/forwarding; then echo "forwarding net.ipv6.conf.all.forwarding"; fi
 	service_rules
 	for peer in $lost; do
-		case $(ip -o route get fibmatch "$peer") in '' | default*) echo "route $peer" ;; esac
+		case $(ip -o route get fibmatch "$peer") in '' | default*) unrouted "$peer" ;; esac
 		if pod_ping -c 2 "$peer"; then echo "ping $peer"; fi
 	done
 	if ethtool -i "$uplink" | grep -qx 'driver: vmxnet3'; then
@@ -23,11 +23,10 @@ lost_packets() {
 			if ethtool -k "$device" | grep -q 'tx-checksum-ip-generic: on'; then echo "offload $device"; fi
 		done
 	fi
-	before=$(drop_counters)
+	before=$(drop_counters "$family")
 	patience=2
 	pod_tests "$@" >/dev/null
-	drop_counters | grep -vxF -- "$before" | sed 's/^[^ ]*/counted/' | head -n 3
-	echo "$before" | sed -n 's/^- /uncounted /p' | head -n 3
+	dropped_since "$family" "$before"
 	echo "checked $uplink"
 }
 
@@ -43,9 +42,27 @@ service_rules() {
 	[ $? = 4 ] || echo "$rejected $served" | grep -qwF -- "$api" || echo no-rules
 }
 
-# drop_counters prints "COUNT TEXT" for each firewall rule and kernel counter of dropped
-# packets. COUNT is "-" for a rule without a counter.
+# unrouted ADDRESS prints whether the route to a pod is missing, or is overridden.
+unrouted() {
+	routes=$(ip -o route show match "$1")
+	if ! echo "$routes" | grep -q '^[0-9]'; then
+		echo "route $1"
+	else
+		blocking=$(echo "$routes" | awk '/^(blackhole|unreachable|prohibit) [0-9]/ { print $1, $2; exit }')
+		echo "overridden ${blocking:-$1}"
+	fi
+}
+
+# dropped_since ip|ip6 COUNTERS compares the counters with an earlier output of drop_counters.
+dropped_since() {
+	drop_counters "$1" | grep -vxF -- "$2" | sed 's/^[^ ]*/counted/' | head -n 3
+	echo "$2" | sed -n 's/^- /uncounted /p' | head -n 3
+}
+
+# drop_counters ip|ip6 prints "COUNT TEXT" for each firewall rule and kernel counter of
+# dropped packets. COUNT is "-" for a rule without a counter.
 drop_counters() {
+	family=$1
 	for program in "${family}tables-nft" "${family}tables-legacy"; do
 		[ "${program#*-}" = nft ] || grep -q . "/proc/net/${family}_tables_names" || continue
 		"$program-save" -c | sed -n -E "s/^:([^ ]*) DROP (.*)/\2 $program -P \1 DROP/p; /-j (DROP|REJECT)/s/ / $program /p"
