@@ -67,20 +67,21 @@ func TestStateDiagnoses(t *testing.T) {
 		})
 	}
 	t.Run("a blackhole route", func(t *testing.T) {
-		const routes = `for subnet in $(ip route | grep -o '^10.244.*/24 via' | cut -d / -f 1); do ip route $0 blackhole $subnet/25; done`
-		w.ssh(t, "huashan", strings.Replace(routes, "$0", "add", 1))
-		defer w.ssh(t, "huashan", strings.Replace(routes, "$0", "del", 1))
-		w.reports(t, "overrides it: `blackhole 10.244.")
+		const routes = `ip route $0 blackhole 10.244.0.0/16; for subnet in $(ip route | grep -o '^10.244.*/24 via' | cut -d / -f 1); do ip route $0 blackhole $subnet/25; done`
+		w.ssh(t, "huashan", strings.ReplaceAll(routes, "$0", "add"))
+		defer w.ssh(t, "huashan", strings.ReplaceAll(routes, "$0", "del"))
+		w.reports(t, "blocks a pod's address: `blackhole 10.244.", "/25` on huashan")
 	})
 	pod := w.mustKubectl(t, "-n", "kube-system", "get", "pods", "-l", "k8s-app=kube-dns", "-o", "jsonpath={.items[0].status.podIP}")
-	for want, rule := range map[string]string{
-		"some queries from pods to cluster DNS fail": "FORWARD -d " + pod + " -p udp -j REJECT",
-		"some connections from pods to the API fail": "FORWARD -p tcp --syn --dport 6443 -m statistic --mode nth --every 3 --packet 0 -j REJECT --reject-with tcp-reset",
+	for _, c := range []struct{ want, rule, hint string }{
+		{"some queries from pods to cluster DNS fail", "FORWARD -d " + pod + " -p udp --dport 53 -j REJECT", "-j REJECT"},
+		// This cluster has one API server, so the rule adds an endpoint at a closed port.
+		{"some connections from pods to the API fail", "PREROUTING -t nat -d 10.96.0.1 -p tcp -m statistic --mode nth --every 3 --packet 0 -j DNAT --to 10.88.0.11:9", "the cause is unknown"},
 	} {
-		t.Run(want, func(t *testing.T) {
-			w.ssh(t, "huashan", "iptables -I "+rule)
-			defer w.ssh(t, "huashan", "iptables -D "+rule)
-			w.reports(t, want, "-j REJECT")
+		t.Run(c.want, func(t *testing.T) {
+			w.ssh(t, "huashan", "iptables -I "+c.rule)
+			defer w.ssh(t, "huashan", "iptables -D "+c.rule)
+			w.reports(t, c.want, c.hint)
 		})
 	}
 	for _, c := range []struct {

@@ -37,9 +37,9 @@ subdirectory of pki/. An invalid lock file is kept under a new name. No host is
 changed. If pki/ is newer than the copy, or unrelated to it, nothing is changed
 and the exit code is 1.
 
-You can run it at any time, even before the first apply. CI jobs run it before
-each plan and apply; see docs/guides/teams.md. To restore the cluster's data,
-use 'kinstall restore'.`,
+A majority of the control plane must be reachable. CI jobs run recover before
+each plan and apply, even the first; see docs/guides/teams.md. To restore the
+cluster's data, use 'kinstall restore'.`,
 		UsageText: `
   kinstall recover lab.hcl`,
 		Flags:  joined([]cli.Flag{&cli.BoolFlag{Name: "replace", Usage: "take the cluster's copy even if its keys may be older or unrelated"}, trustFlag()}, becomeFlags(), secretFlags(), inventoryFlags()),

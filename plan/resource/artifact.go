@@ -21,8 +21,8 @@ type Artifact struct {
 	Location string // HOST/PATH of the official download; a mirror uses the same path
 	SHA256   string // digest of the download, in lower-case hex
 	Members  []Member
-	// Replaceable allows other software to overwrite the installed files. Only a missing file then
-	// counts as drift.
+	// Replaceable allows other software to overwrite the installed files. Only a file that is
+	// missing, empty or not executable then counts as drift.
 	Replaceable bool `json:",omitempty"`
 }
 
@@ -60,7 +60,7 @@ func (a Artifact) Diff(facts fact.Set) (Change, error) {
 			if known {
 				change.because(Drift, m.To+" deleted on the host")
 			}
-		case a.Replaceable:
+		case a.Replaceable && found.Mode&0o111 != 0 && found.SHA256 != SHA256(nil):
 		case known && record.Digest == a.SHA256 && found.SHA256 != record.Files[m.To]:
 			drifted++
 			change.because(Drift, m.To+" changed on the host")

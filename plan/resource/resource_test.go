@@ -267,7 +267,14 @@ func TestArtifactDiff(t *testing.T) {
 	both := func(etcd, ctl fact.File) map[fact.Key]any {
 		return map[fact.Key]any{file("/usr/local/bin/etcd"): etcd, file("/usr/local/bin/etcdctl"): ctl}
 	}
+	replaceable := a
+	replaceable.Replaceable = true
 	run(t, []diffCase{
+		{name: "replaced", r: replaceable, records: record("new"), answers: both(found("x", 0o700), found("c", 0o755)), want: resource.NoOp},
+		{name: "replaceable, but empty", r: replaceable, records: record("new"), answers: both(found("", 0o755), found("c", 0o755)), want: resource.Update,
+			reasons: because(resource.Drift, "/usr/local/bin/etcd changed on the host")},
+		{name: "replaceable, but not executable", r: replaceable, records: record("new"), answers: both(found("e", 0o644), found("c", 0o755)), want: resource.Update,
+			reasons: because(resource.Drift, "/usr/local/bin/etcd has mode 0644")},
 		{name: "as wanted", r: a, records: record("new"), answers: both(found("e", 0o755), found("c", 0o755)), want: resource.NoOp},
 		{name: "missing", r: a, answers: both(fact.File{}, fact.File{}), want: resource.Create},
 		{name: "another version", r: a, records: record("old"), answers: both(found("e", 0o755), found("c", 0o755)), want: resource.Update,

@@ -1,6 +1,6 @@
 # Connects to Services from a pod, often enough to reach each endpoint. The arguments are the
 # pod's NAMESPACE_NAME, then PROTOCOL/ADDRESS/PORT for each Service. For a Service that fails
-# twice, the script prints "fails PROTOCOL", and the counters of dropped packets that rose.
+# four times, the script prints "fails PROTOCOL", and the counters of dropped packets that rose.
 find_pod_network "$1" || exit
 shift
 
@@ -23,7 +23,9 @@ for service; do
 		case $service in *:*) family=ip6 ;; *) family=ip ;; esac
 		before=$(drop_counters "$family")
 		sleep 1 # a Service keeps a stopped endpoint for a moment
-		all_answer "$service" || [ ! -e "/proc/$pid" ] && exit
+		# A random loss of packets rarely fails every round.
+		for _ in 2 3 4; do all_answer "$service" && exit; done
+		[ -e "/proc/$pid" ] || exit
 		echo "fails ${service%%/*}"
 		dropped_since "$family" "$before"
 	) &

@@ -64,7 +64,7 @@ func (e evidence) explainLoss(inv *inventory.Inventory, cluster fact.Set) string
 	case len(e["route"]) > 0 && inv.Network.Bridged():
 		return "the route to a pod is missing: " + e.list("route") + ". `kinstall plan` shows whether the routes or the network's daemon have changed, and `kinstall apply` restores them"
 	case len(e["overridden"]) > 0:
-		return "the route to a pod exists, but another route or a routing rule overrides it: " + e.list("overridden") + ". Find it there with `ip route show table all` and `ip rule`, and delete it if nothing needs it"
+		return "a route or a routing rule blocks a pod's address: " + e.list("overridden") + ". If `kinstall plan` shows a missing route, apply. Otherwise review `ip route show table all` and `ip rule` there"
 	case len(e["ping"]) > 0 && len(e["offload"]) > 0:
 		return "ping arrives and TCP does not, through a tunnel with checksum offload on vmxnet3: " + e.list("offload") + ". Run `ethtool -K INTERFACE tx-checksum-ip-generic off` on each node; see docs/guides/status.md#lost-packets"
 	}

@@ -17,7 +17,7 @@ func TestLostPacketsNeedEvidence(t *testing.T) {
 		"offload flannel.1;ping 10.1.0.2":  "ping arrives and TCP does not",
 		"counted -j DROP;forwarding x":     "forwarding is off",
 		"counted -j DROP":                  "packets were dropped during the test, by `-j DROP` on a",
-		"overridden blackhole 10.1.0.0/25": "the route to a pod exists, but",
+		"overridden blackhole 10.1.0.0/25": "a route or a routing rule blocks",
 		"route 10.1.0.2":                   "the route to a pod is missing",
 	} {
 		if got := evidenceOf(map[string]fact.PodView{"a": {Evidence: strings.Split(lines, ";")}}).explainLoss(inv, fact.Set{}); !strings.HasPrefix(got, want) {

@@ -42,13 +42,17 @@ service_rules() {
 	[ $? = 4 ] || echo "$rejected $served" | grep -qwF -- "$api" || echo no-rules
 }
 
-# unrouted ADDRESS prints whether the route to a pod is missing, or is overridden.
+# unrouted ADDRESS prints whether the route to a pod is missing, or may be overridden. Of
+# several routes that block the address, it names the most specific one.
 unrouted() {
 	routes=$(ip -o route show match "$1")
 	if ! echo "$routes" | grep -q '^[0-9]'; then
 		echo "route $1"
 	else
-		blocking=$(echo "$routes" | awk '/^(blackhole|unreachable|prohibit) [0-9]/ { print $1, $2; exit }')
+		blocking=$(echo "$routes" | awk '/^(blackhole|unreachable|prohibit) [0-9]/ {
+			bits = split($2, part, "/") > 1 ? part[2] + 0 : 32
+			if (bits > longest) { longest = bits; route = $1 " " $2 }
+		} END { print route }')
 		echo "overridden ${blocking:-$1}"
 	fi
 }
