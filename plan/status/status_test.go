@@ -321,3 +321,11 @@ func TestHintsQuoteTheInventory(t *testing.T) {
 		t.Error("no hint names the inventory")
 	}
 }
+
+func TestPartialLossSaysWhatWasChecked(t *testing.T) {
+	w := newWorld(t)
+	w.partialLoss()
+	if hint := status.New(w.delta(), w.failed).Findings[0].Hint; !strings.Contains(hint, "On worker-1, forwarding is on, and no counter") {
+		t.Errorf("got the hint %q", hint)
+	}
+}

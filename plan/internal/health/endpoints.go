@@ -40,6 +40,9 @@ func PartialLosses(inv *inventory.Inventory, o model.Observed) (found []model.He
 	for _, h := range inv.Nodes() {
 		view, _ := o.Facts(h.Name).PodView(component.CheckPods)
 		view.Evidence, _ = o.Facts(h.Name).Condition(EndpointsQuery)
+		if len(view.Evidence) > 0 { // the connections that succeed show that forwarding is on
+			view.Evidence = append(slices.Clip(view.Evidence), "checked")
+		}
 		views[h.Name] = view
 	}
 	hint := evidenceOf(views).explainLoss(inv, o.Cluster)
