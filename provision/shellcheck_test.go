@@ -30,7 +30,8 @@ func TestShellcheck(t *testing.T) {
 	dir, shapes := t.TempDir(), map[string]bool{}
 	// As in `make lint`, variables come from other fragments (SC2154), and "name=" sets an empty
 	// value (SC1007). A generated list can have a single quoted word (SC2041).
-	args := []string{"--shell=sh", "--severity=warning", "--exclude=SC2154,SC1007,SC2041"}
+	// dash, bash and BusyBox have "test -G" and "test -O" (SC3066, SC3067).
+	args := []string{"--shell=sh", "--severity=warning", "--exclude=SC2154,SC1007,SC2041,SC3066,SC3067"}
 	values, unsafe := regexp.MustCompile(`'[^'\n]*'|[^\s;]*[/0-9][^\s;]*`), regexp.MustCompile(`\W+`)
 	add := func(name, script string) {
 		if shape := values.ReplaceAllString(script, ""); !shapes[shape] {

@@ -64,7 +64,8 @@ func TestShellcheckStrings(t *testing.T) {
 	}
 	// Other strings set and use the variables (SC2154, SC2034). "name=" sets an empty value (SC1007).
 	// The header has "set -e" (SC2164), and Go quotes the computed values (SC2027).
-	shellcheck := exec.Command("shellcheck", "--shell=sh", "--severity=warning", "--format=json", "--exclude=SC2154,SC2034,SC1007,SC2164,SC2027")
+	// dash, bash and BusyBox have "test -G" and "test -O" (SC3066, SC3067).
+	shellcheck := exec.Command("shellcheck", "--shell=sh", "--severity=warning", "--format=json", "--exclude=SC2154,SC2034,SC1007,SC2164,SC2027,SC3066,SC3067")
 	shellcheck.Dir = t.TempDir()
 	scripts := shellStrings(t)
 	for name, script := range scripts {
