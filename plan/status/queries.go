@@ -1,11 +1,12 @@
 package status
 
 import (
+	"slices"
+
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/health"
 	"github.com/kinstall/kinstall/plan/inventory"
-	"slices"
 )
 
 // Queries returns the part of QueriesFor that does not depend on the inventory.

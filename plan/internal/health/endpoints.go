@@ -14,8 +14,8 @@ import (
 //go:embed endpoints.sh
 var endpointsScript string
 
-// EndpointsQuery is the name of the query that EndpointQueries returns.
-const EndpointsQuery = "service-endpoints"
+// endpointsQuery is the name of the query that EndpointQueries returns.
+const endpointsQuery = "service-endpoints"
 
 // EndpointQueries returns the query that PartialLosses needs from each node.
 func EndpointQueries(inv *inventory.Inventory) []fact.Query {
@@ -28,7 +28,7 @@ func EndpointQueries(inv *inventory.Inventory) []fact.Query {
 		dns, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.DNSIndex)
 		args = append(args, "udp/"+dns.String()+"/53")
 	}
-	return []fact.Query{{Kind: fact.KindCondition, Name: EndpointsQuery, Script: endpointsScript, Args: args}}
+	return []fact.Query{{Kind: fact.KindCondition, Name: endpointsQuery, Script: endpointsScript, Args: args}}
 }
 
 // PartialLosses returns the nodes whose pods reach the API or cluster DNS only with some connections.
@@ -39,7 +39,7 @@ func PartialLosses(inv *inventory.Inventory, o model.Observed) (found []model.He
 	views := map[string]fact.PodView{}
 	for _, h := range inv.Nodes() {
 		view, _ := o.Facts(h.Name).PodView(component.CheckPods)
-		view.Evidence, _ = o.Facts(h.Name).Condition(EndpointsQuery)
+		view.Evidence, _ = o.Facts(h.Name).Condition(endpointsQuery)
 		if len(view.Evidence) > 0 { // the connections that succeed show that forwarding is on
 			view.Evidence = append(slices.Clip(view.Evidence), "checked")
 		}

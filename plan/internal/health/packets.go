@@ -97,11 +97,10 @@ func lacksServiceRules(inv *inventory.Inventory, view fact.PodView) bool {
 }
 
 // mayLackEndpoints reports whether a Service without endpoints can explain a refused connection.
-// IPVS and networks such as Cilium refuse it without a firewall rule.
+// IPVS refuses it without a firewall rule.
 func mayLackEndpoints(inv *inventory.Inventory, view fact.PodView) bool {
 	byFirewall := slices.ContainsFunc(view.Evidence, func(line string) bool {
 		return strings.HasPrefix(line, "counted ") && strings.Contains(strings.ToLower(line), " reject")
 	})
-	withoutRule := inv.KubeProxy.Mode == component.ProxyIPVS || !inv.Network.Bridged()
-	return slices.Contains(view.Evidence, "no-endpoints") || withoutRule && !byFirewall
+	return slices.Contains(view.Evidence, "no-endpoints") || inv.KubeProxy.Mode == component.ProxyIPVS && !byFirewall
 }

@@ -93,7 +93,7 @@ func TestFailuresThatBreakPods(t *testing.T) {
 		{name: "no endpoints, and the API's age is unknown", found: noEndpoints},
 		{name: "no endpoints after a restart of the API", found: all(noEndpoints, apiAge(time.Minute))},
 		{name: "no endpoints", found: all(noEndpoints, apiAge(time.Hour)), want: noAPI, hint: "has no endpoints"},
-		{name: "the pod network refuses after a restart of the API", inventory: external, found: all(view(fact.PodView{API: fact.Refuses}), apiAge(time.Minute))},
+		{name: "the pod network refuses after a restart of the API", inventory: external, found: all(view(fact.PodView{API: fact.Refuses}), apiAge(time.Minute)), want: noAPI},
 		{name: "the pod network refuses", inventory: own, found: all(view(fact.PodView{API: fact.Refuses}), apiAge(time.Hour)), want: noAPI, hint: "the cause is unknown"},
 		{name: "ipvs refuses after a restart of the API", inventory: ipvs, found: view(fact.PodView{API: fact.Refuses})},
 		{name: "ipvs, and a firewall rejects Services", inventory: ipvs, found: view(fact.PodView{API: fact.Refuses, Host: fact.Refuses, Evidence: []string{"no-rules", "counted -j REJECT"}}),
