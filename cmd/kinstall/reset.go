@@ -107,11 +107,6 @@ func (a *app) leftoverRequest(c *cli.Context, r resetRequest, how resource.Reset
 	return r
 }
 
-func hasEtcd(d *plan.Delta, host string) bool {
-	_, installed := d.Observed.Facts(host).Host.State.Record(string(resource.Unit{Name: "etcd.service"}.ID()))
-	return installed
-}
-
 func (a *app) reset(c *cli.Context) error {
 	r, err := a.resetRequestOf(c)
 	if err != nil {
@@ -144,7 +139,7 @@ func (a *app) reset(c *cli.Context) error {
 	question, answer := "\nReset these hosts? Only 'yes' is accepted: ", "yes"
 	if cluster := s.Delta.Plan.Inventory.Cluster.Name; r.whole {
 		question, answer = "\nAll data of this cluster will be deleted. To continue, type the cluster's name: ", cluster
-	} else if c.IsSet("left-by") && slices.ContainsFunc(r.hosts, func(host string) bool { return hasEtcd(s.Delta, host) }) {
+	} else if c.IsSet("left-by") && slices.ContainsFunc(r.hosts, s.Delta.Observed.HasEtcd) {
 		if c.Bool("yes") && !c.IsSet("confirm") {
 			return exit.Usage("make sure that the cluster no longer needs it. Then add -confirm NAME, with that cluster's name", "kinstall reset: -yes is not enough to delete an etcd member of %q, which may be its last one", cluster)
 		}

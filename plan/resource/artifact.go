@@ -41,6 +41,11 @@ func (a Artifact) InputDigest(fact.Set) (string, bool) { return a.SHA256, true }
 // Own returns the owner and mode of the installed file. The default mode is 0755.
 func (m Member) Own() Ownership { return Ownership{Mode: m.Mode}.withDefaults(0o755) }
 
+// Damaged reports whether the member is a program whose installed file is empty or not executable.
+func (m Member) Damaged(found fact.File) bool {
+	return m.Own().Mode&0o111 != 0 && (found.Mode&0o111 == 0 || found.SHA256 == SHA256(nil))
+}
+
 // Diff compares the installed files with the digests that the host recorded when it unpacked this
 // download.
 func (a Artifact) Diff(facts fact.Set) (Change, error) {
@@ -60,7 +65,7 @@ func (a Artifact) Diff(facts fact.Set) (Change, error) {
 			if known {
 				change.because(Drift, m.To+" deleted on the host")
 			}
-		case a.Replaceable && found.Mode&0o111 != 0 && found.SHA256 != SHA256(nil):
+		case a.Replaceable && !m.Damaged(found):
 		case known && record.Digest == a.SHA256 && found.SHA256 != record.Files[m.To]:
 			drifted++
 			change.because(Drift, m.To+" changed on the host")

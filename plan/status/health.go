@@ -71,7 +71,7 @@ func (j *judge) brokenBinaries() {
 				j.find(Error, "binary-deleted", item.Step.Host, m.To+" was deleted", hint)
 				break
 			}
-			if m.Own().Mode&0o111 != 0 && (file.Mode&0o111 == 0 || file.SHA256 == resource.SHA256(nil)) {
+			if m.Damaged(file) {
 				j.find(Error, "binary-damaged", item.Step.Host, m.To+" is empty or not executable", hint)
 				break
 			}

@@ -22,11 +22,10 @@ func EndpointQueries(inv *inventory.Inventory) []fact.Query {
 	if !inv.Kubernetes() {
 		return nil
 	}
-	api, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.APIIndex)
-	args := []string{strings.Replace(component.CheckPods, "/", "_", 1), "tcp/" + api.String() + "/443"}
-	if inv.DNS.Kind == component.DNSCoreDNS {
-		dns, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.DNSIndex)
-		args = append(args, "udp/"+dns.String()+"/53")
+	api, dns := serviceAddresses(inv)
+	args := []string{strings.Replace(component.CheckPods, "/", "_", 1), "tcp/" + api + "/443"}
+	if dns != "" {
+		args = append(args, "udp/"+dns+"/53")
 	}
 	return []fact.Query{{Kind: fact.KindCondition, Name: endpointsQuery, Script: endpointsScript, Args: args}}
 }

@@ -23,14 +23,20 @@ func PodViewQueries(inv *inventory.Inventory, host inventory.Host, peers ...stri
 	if !host.IsNode() {
 		return nil
 	}
-	api, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.APIIndex)
-	dns := "-"
-	if inv.DNS.Kind == component.DNSCoreDNS {
-		address, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.DNSIndex) // cannot fail, because Compile has checked that the range is large enough
-		dns = address.String()
-	}
+	api, dns := serviceAddresses(inv)
 	name := component.NetworkCheck + ".kube-system.svc." + strings.TrimSuffix(inv.Cluster.Domain, ".")
-	return []fact.Query{{Kind: fact.KindPodView, Name: component.CheckPods, Args: append([]string{api.String(), dns, name}, peers...)}}
+	return []fact.Query{{Kind: fact.KindPodView, Name: component.CheckPods, Args: append([]string{api, cmp.Or(dns, "-"), name}, peers...)}}
+}
+
+// serviceAddresses returns the Service addresses of the API and, if kinstall installs it, of cluster DNS.
+func serviceAddresses(inv *inventory.Inventory) (api, dns string) {
+	// Compile has checked that the range is large enough.
+	address, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.APIIndex)
+	if inv.DNS.Kind == component.DNSCoreDNS {
+		server, _ := component.NthAddress(inv.Cluster.ServiceCIDR, component.DNSIndex)
+		dns = server.String()
+	}
+	return address.String(), dns
 }
 
 // PodPeer returns the address that the network check pod on a host must be able to reach. This is

@@ -156,3 +156,9 @@ func HasOwnCNI(facts fact.Set) bool {
 	_, ok := facts.Host.State.Record(string(resource.File{Path: layout.CNIConfig}.ID()))
 	return ok
 }
+
+// HasEtcd reports whether kinstall has installed etcd on a host.
+func (o Observed) HasEtcd(host string) bool {
+	_, installed := o.Facts(host).Host.State.Record(layout.EtcdUnit)
+	return installed
+}

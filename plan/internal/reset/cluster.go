@@ -6,7 +6,6 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/apply"
-	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/order"
 	"github.com/kinstall/kinstall/plan/internal/preflight"
@@ -84,11 +83,7 @@ func allLeave(g *order.Graph, s *model.Step) *order.Phase {
 
 // Destructive reports the loss of the whole cluster, or of the data on some leftover hosts.
 func (Cluster) Destructive(d *apply.Delta) []model.DestructiveChange {
-	hasEtcd := func(host string) bool {
-		_, installed := d.Observed.Facts(host).Host.State.Record(string(layout.UnitID(layout.EtcdService)))
-		return installed
-	}
-	if len(d.Plan.Elsewhere(inventory.RoleMaster)) > 0 || d.Plan.Limited && !slices.ContainsFunc(hostsOf(d), hasEtcd) {
+	if len(d.Plan.Elsewhere(inventory.RoleMaster)) > 0 || d.Plan.Limited && !slices.ContainsFunc(hostsOf(d), d.Observed.HasEtcd) {
 		return hostData(d)
 	}
 	return slices.Concat(
