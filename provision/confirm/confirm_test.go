@@ -228,7 +228,7 @@ func TestRollbackAppendsADropRuleOfMangle(t *testing.T) {
 		{"iptables", "mangle", "INPUT", []string{"-p", "udp", "-j", "DROP"}},
 	}}))
 	h.write("iptables", "mangle INPUT\n")
-	h.fire(session)
+	h.fire(session, "now")
 	if got := h.read("appended"); got != "mangle INPUT -p udp -j DROP\n" {
 		t.Errorf("appended: %q", got)
 	}
