@@ -106,11 +106,12 @@ PROGRAMS := $(CURDIR)/bin/programs
 test: needs-test build ## run unit and integration tests, and the main path of every command on lab machines (45 minutes)
 	@# If the components can't be built here, the tests that need them are skipped.
 	@# With a higher GOGC, the compiler and the tests spend less time on garbage collection.
+	@# The tests of provision take longest and often wait, so they start first, in an extra process.
 	if . .ci/go-toolchain && bin/lab components -programs '$(PROGRAMS)'; then \
 		export KINSTALL_ETCD='$(PROGRAMS)/etcd' KINSTALL_KUBE_APISERVER='$(PROGRAMS)/kube-apiserver' KINSTALL_COREDNS='$(PROGRAMS)/coredns'; \
 	fi; \
-	export GOGC=400 GOMEMLIMIT=6GiB; $(TEST) -timeout 30m -skip 'WithAPIServer$$' $$(go list ./... | grep -v '/e2e$$') | $(REPORT)
-	export KINSTALL_TESTS=addons; $(TEST) -timeout 60m -count 1 -run 'WithAPIServer$$' ./provision | $(REPORT)
+	export GOGC=400 GOMEMLIMIT=6GiB KINSTALL_TESTS=addons; \
+	$(TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 45m -skip '^TestAddonsWithHelm' ./provision $$(go list ./... | grep -v '/e2e$$') | $(REPORT)
 	@# The end-to-end tests measure durations, so they run alone.
 	$(TEST) -timeout 60m -count 1 ./e2e | $(REPORT) -v
 
@@ -124,9 +125,9 @@ test-networks: needs-test-networks build ## test each pod network, network polic
 
 .PHONY: test-changes
 test-changes: export KINSTALL_TESTS = changes
-test-changes: needs-test-changes build ## test rolling updates, rollbacks, scaling of nodes and etcd, and upgrades (100 minutes)
+test-changes: needs-test-changes build ## test rolling updates, rollbacks, scaling of nodes and etcd, and upgrades (2 hours)
 	$(GO) test -count 1 -timeout 90m -run '^(TestSimul|TestRolloutGuarantees|TestUpgradeInterrupted|TestKeyChangesKeepDataReadable)' ./plan ./plan/internal/upgrade ./plan/keyring ./plan/rollout -rapid.checks=500 -rapid.seed=$$(date +%s)
-	$(E2E) -run '^Test(Changes.*|Members|Hosts|Upgrade)$$' ./e2e
+	$(E2E) -run '^Test(Changes.*|Members|Hosts|HostsAndVersions|Upgrade)$$' ./e2e
 
 .PHONY: test-access
 test-access: export KINSTALL_TESTS = access
@@ -141,7 +142,7 @@ test-operations: needs-test-operations build ## test outdated inventories, dange
 .PHONY: test-addons
 test-addons: export KINSTALL_TESTS = addons
 test-addons: needs-test-addons build ## test add-ons, custom steps, bundles and mirror hosts; requires micromamba (30 minutes)
-	$(E2E) -run '^TestAddons' -skip 'WithAPIServer$$' ./provision
+	$(E2E) -run '^TestAddonsWithHelm' ./provision
 	$(E2E) -run '^Test(Addons.*|ReadyAddons|Steps|Offline.*|LargeSite)$$' ./e2e
 
 RECIPE_PROGRAMS := $(CACHE)/tools/conda-1

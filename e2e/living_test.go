@@ -19,6 +19,7 @@ host "songshan" {
 // TestHostsAndVersions is a short version of TestHosts and TestUpgrade. It adds a worker, upgrades
 // both hosts by one minor version, undoes the upgrade, and removes the worker.
 func TestHostsAndVersions(t *testing.T) {
+	partOf(t, "changes")
 	buildPrevious(t)
 	w := newWorld(t, "e2e-living", kubernetes("single")...)
 	previous, next := components.PreviousKubernetes, components.Default().Kubernetes

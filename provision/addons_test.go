@@ -19,11 +19,7 @@ import (
 // TestAddonsWithAPIServer runs the add-on regression tests that need an API server but no running
 // pod.
 func TestAddonsWithAPIServer(t *testing.T) {
-	w := newAddonWorld(t)
-	for _, c := range []struct {
-		name string
-		test func(*testing.T, *addonWorld)
-	}{
+	runAddonCases(t, []addonCase{
 		{"an object keeps its UID when its spelling changes", respelledObjects},
 		{"a custom resource keeps its UID when its CRD moves into the inventory", adoptedCRD},
 		{"a namespace that begins with kube- is created", kubeNamespace},
@@ -45,24 +41,41 @@ func TestAddonsWithAPIServer(t *testing.T) {
 		{"a Job that removes itself runs once", selfDeletingJob},
 		{"the objects of an earlier version become a release", earlierChart},
 		{"no canary is in any output", objectCanaries},
-		{"an add-on is installed once", installOnce},
 		{"a failed first installation is repeated", failedInstallOnce},
 		{"a removed block deletes nothing", removedBlock},
-		{"a release that someone else upgraded is contested", contestedRelease},
 		{"objects of Flux and Argo CD are contested", contestedObjects},
-		{"a running Helm operation is left alone", runningHelm},
 		{"a controller keeps its ignored fields", controllerFields},
-		{"the GitOps guide works", gitOpsGuide},
 		{"the plan names the volumes that Kubernetes deletes", deletedVolumes},
 		{"the plan names a Secret that a hook replaces", replacedByHook},
 		{"add-ons are removed in reverse order, after their finalizers", removalOrder},
 		{"null deletes a default value", nullValue},
 		{"a refused pod ends the wait", refusedPod},
-		{"outdated CRDs of an adopted chart are reported", outdatedCRDs},
 		{"a slow CRD is awaited until the timeout", slowCRD},
 		{"an opt-in webhook is reported only if a pod uses it", optInWebhook},
 		{"random edits never delete a wanted object", randomEdits},
-	} {
+	})
+}
+
+// TestAddonsWithHelm runs the tests that also need the helm command, which `make test` does not build.
+func TestAddonsWithHelm(t *testing.T) {
+	runAddonCases(t, []addonCase{
+		{"an add-on is installed once", installOnce},
+		{"a release that someone else upgraded is contested", contestedRelease},
+		{"a running Helm operation is left alone", runningHelm},
+		{"the GitOps guide works", gitOpsGuide},
+		{"outdated CRDs of an adopted chart are reported", outdatedCRDs},
+	})
+}
+
+type addonCase struct {
+	name string
+	test func(*testing.T, *addonWorld)
+}
+
+// runAddonCases runs the cases with one API server, and removes all add-ons after each case.
+func runAddonCases(t *testing.T, cases []addonCase) {
+	w := newAddonWorld(t)
+	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			w.options = fleet.Options{}
 			defer w.apply(t)
@@ -454,9 +467,9 @@ data: {release: `+encode([]byte(encode([]byte(record))))+"}\n"))
 	w.expect(t, `{"a":"b"}`, "get configmap conf -n earlier -o jsonpath={.data}")
 }
 
-// TestAddonsAdoptHelmRelease adopts releases that the real helm command installed, with server-side
+// TestAddonsWithHelmRelease adopts releases that the real helm command installed, with server-side
 // apply and with client-side apply.
-func TestAddonsAdoptHelmRelease(t *testing.T) {
+func TestAddonsWithHelmRelease(t *testing.T) {
 	w := newAddonWorld(t)
 	template := configMap("conf", `a: b{{ if .Values.debug }}, debug: "on"{{ end }} `) + "{{ if .Values.debug }}\n" + configMap("extra", "") + "{{ end }}\n" +
 		// Like Grafana's chart, this chart generates a random password at installation and reuses
