@@ -103,10 +103,10 @@ REPORT := go run ./cmd/internal/testreport
 PROGRAMS := $(CURDIR)/bin/programs
 
 .PHONY: test
-test: needs-test build ## run unit and integration tests, and the main path of every command on lab machines (45 minutes)
+test: needs-test build ## run unit and integration tests, and the main path of every command on lab machines (50 minutes)
 	@# If the components can't be built here, the tests that need them are skipped.
 	@# With a higher GOGC, the compiler and the tests spend less time on garbage collection.
-	@# The tests of provision take longest and often wait, so they start first, in an extra process.
+	@# The tests of provision take longest and often wait, so they start first, and one more package runs in parallel.
 	if . .ci/go-toolchain && bin/lab components -programs '$(PROGRAMS)'; then \
 		export KINSTALL_ETCD='$(PROGRAMS)/etcd' KINSTALL_KUBE_APISERVER='$(PROGRAMS)/kube-apiserver' KINSTALL_COREDNS='$(PROGRAMS)/coredns'; \
 	fi; \
@@ -170,7 +170,7 @@ test-distributions: needs-test-distributions build ## test a cluster on Debian 1
 
 .PHONY: test-states
 test-states: export KINSTALL_TESTS = states
-test-states: needs-test-states build ## test preflight checks on previously used machines, and drift, faults and reverted hosts in a running cluster (55 minutes)
+test-states: needs-test-states build ## test preflight checks on previously used machines, and drift, faults and reverted hosts in a running cluster (65 minutes)
 	$(E2E) -run '^TestState' ./e2e
 
 .PHONY: test-availability

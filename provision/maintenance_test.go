@@ -28,10 +28,7 @@ import (
 // write the status of pods and nodes themselves, because the cluster has no kubelet.
 func TestMaintenanceWithAPIServer(t *testing.T) {
 	w := newAddonWorld(t)
-	for _, c := range []struct {
-		name string
-		test func(*testing.T, *addonWorld)
-	}{
+	for _, c := range []addonCase{
 		{"the placement has the constraints of a pod", placementOfPods},
 		{"the users of new kinds and fields are found", usersOfAdditions},
 		{"the recovery waits for replicas, DaemonSets and GPUs", recoveryOfNode},
