@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -121,9 +120,12 @@ func TestStateRevertedMember(t *testing.T) {
 	w.edit(t, "dns {", "scheduler {\nargs = { v = \"3\" }\n}\ndns {")
 	w.apply(t)
 	w.offline(t, w.lab.Revert, "shaolin")
-	said := w.reports(t, "shaolin: went back in time: its disk lacks the changes of your apply")
-	if hint := regexp.MustCompile("replace this member: run `(.*?)`").FindStringSubmatch(said); hint != nil { // unless a new leader has sent it the log
-		w.ssh(t, "shaolin", hint[1])
+	w.reports(t, "shaolin: went back in time: its disk lacks the changes of your apply", "unless its etcd member crashes")
+	// The member crashes, unless a new leader has sent it the log. Status may be too early to see that.
+	if r := w.run(t, "apply", "-yes", w.inventory); r.code != 0 {
+		replace := etcdCommand(t, w.reports(t, "replace this member"), "systemctl stop etcd")
+		etcdSays(t, oneLine(r.stdout+r.stderr), replace)
+		w.ssh(t, "shaolin", replace)
 	}
 	w.comesForward(t)
 }

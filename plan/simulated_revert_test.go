@@ -92,6 +92,9 @@ func (m *team) revertAcross(d *workstation, hosts []string, change string) {
 		}
 		if f.Code == "host-reverted" {
 			named = append(named, f.Host)
+			if mayCrash := m.masters > 1 && f.Host != "worker-0"; strings.Contains(f.Hint, "unless its etcd member crashes") != mayCrash {
+				m.t.Fatalf("only a member with peers may need more than an apply, but the hint for %s is: %s", f.Host, f.Hint)
+			}
 		}
 	}
 	if change != plan.AuthorityKubernetes && change != "upgrade" { // nothing changes on a worker

@@ -68,6 +68,9 @@ func (j *judge) etcd() {
 			j.find(Error, "etcd-member-not-started", "", fmt.Sprintf("a member that was added to etcd has never started (%s)", strings.Join(m.PeerURLs, ", ")), "")
 			continue
 		}
+		if t.text == "" && found.Quorum {
+			t.hint = j.runningMemberHint(m.Name)
+		}
 		j.find(Error, "etcd-member-down", m.Name, because("its etcd member is down", t.text), t.hint)
 	}
 	if !found.Quorum {
@@ -89,6 +92,17 @@ func (j *judge) etcd() {
 		j.find(Warning, "etcd-almost-full", "", fmt.Sprintf("etcd's database uses %s of its %s quota", Size(e.Size), Size(e.Quota)),
 			"raise quota-backend-bytes in the inventory's etcd { args } before etcd starts to reject writes")
 	}
+}
+
+// runningMemberHint returns the advice for an unhealthy member whose unit shows no failure.
+func (j *judge) runningMemberHint(host string) string {
+	switch unit, _ := j.Observed.Facts(host).Unit(etcdUnit); {
+	case !unit.Running() && !unit.Starting():
+		return ""
+	case unit.Age <= fact.Settling:
+		return "etcd started less than a minute ago, and may still join the others or crash: run status again"
+	}
+	return "the cause is unknown. Its process runs, and the other members have a quorum. `journalctl -u etcd` on the host shows its log"
 }
 
 // noQuorumHint advises a restore only for lost machines. Members that run need none.

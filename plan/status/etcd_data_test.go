@@ -3,6 +3,7 @@ package status_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/status"
@@ -30,6 +31,14 @@ func TestEtcdData(t *testing.T) {
 			crash(w, "master-2", `{"level":"fatal","ts":"now","msg":"discovery failed","error":"walpb: crc mismatch","stacktrace":"go.etcd.io…`)
 			w.members.Members[1].Healthy = false
 		}, status.Error, "crashes: fatal: discovery failed: walpb: crc mismatch", "replace this member"},
+		"a member has just started": {func(w *world) {
+			w.unit("master-2", "etcd.service", fact.Unit{LoadState: "loaded", ActiveState: "activating", SubState: "start", UnitFileState: "enabled", Age: time.Second})
+			w.members.Members[1].Healthy = false
+		}, status.Error, "member is down", "run status again"},
+		"a member runs, but is not healthy": {func(w *world) {
+			w.unit("master-2", "etcd.service", fact.Unit{LoadState: "loaded", ActiveState: "active", SubState: "running", UnitFileState: "enabled", Age: time.Hour})
+			w.members.Members[1].Healthy = false
+		}, status.Error, "member is down", "the cause is unknown"},
 		"all members crash": {func(w *world) {
 			for _, m := range w.members.Members {
 				crash(w, m.Name, "starting\npanic: freepages: failed to get all reachable pages")

@@ -24,7 +24,12 @@ func (j *judge) revertedHosts() {
 	for _, host := range j.Plan.HostNames {
 		if why := reverted.Evidence(j.View, host); why != "" {
 			back[host] = true
-			j.report(reverted.CodeHost, host, "went back in time: "+why, "`kinstall apply "+model.ShellWord(j.Plan.Inventory.Path)+"` brings it forward; see docs/guides/disaster-recovery.md#revert-a-vm-snapshot")
+			hint := "`kinstall apply " + model.ShellWord(j.Plan.Inventory.Path) + "` brings it forward"
+			// A member panics if the leader remembers a longer log for it. That may not have happened yet.
+			if len(members) > 1 && slices.ContainsFunc(members, func(h *inventory.Host) bool { return h.Name == host }) {
+				hint += ", unless its etcd member crashes because of the old data. In that case, first follow the hint that status or the apply prints for the crash"
+			}
+			j.report(reverted.CodeHost, host, "went back in time: "+why, hint+"; see docs/guides/disaster-recovery.md#revert-a-vm-snapshot")
 		}
 	}
 	if len(members) == 0 || !j.Plan.Inventory.Kubernetes() {
