@@ -110,7 +110,7 @@ func TestStateReverted(t *testing.T) {
 	})
 }
 
-// TestStateRevertedMember reverts one of three control-plane nodes to before a change of the inventory.
+// TestStateRevertedMember reverts one, and then two, of three control-plane nodes to before a change of the inventory.
 func TestStateRevertedMember(t *testing.T) {
 	partOf(t, "states")
 	w := newServiceWorld(t, "e2e-member", nil, append(currentVersion(), `, kunlun = "22", taishan = "23"`, "", `shaolin = "11"`, `shaolin = "11", wudang = "12", emei = "13"`)...)
@@ -127,5 +127,16 @@ func TestStateRevertedMember(t *testing.T) {
 		etcdSays(t, oneLine(r.stdout+r.stderr), replace)
 		w.ssh(t, "shaolin", replace)
 	}
+	w.comesForward(t)
+
+	w.offline(t, w.lab.Snapshot, "shaolin", "wudang")
+	w.reports(t)
+	w.edit(t, `v = "3"`, `v = "2"`)
+	w.apply(t)
+	w.mustKubectl(t, "create", "configmap", "precious")
+	w.offline(t, w.lab.Revert, "shaolin", "wudang")
+	w.reports(t, "can outvote emei")
+	w.shell(t, etcdCommand(t, w.hintOf(t, "etcd-majority-reverted"), "kinstall restore")+" -yes -clear")
+	w.mustKubectl(t, "get", "configmap/precious")
 	w.comesForward(t)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/reverted"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
@@ -68,8 +69,8 @@ func (j *judge) etcd() {
 			j.find(Error, "etcd-member-not-started", "", fmt.Sprintf("a member that was added to etcd has never started (%s)", strings.Join(m.PeerURLs, ", ")), "")
 			continue
 		}
-		if t.text == "" && found.Quorum {
-			t.hint = j.runningMemberHint(m.Name)
+		if _, reached := j.Observed.Learnt(m.Name); reached && t.text == "" && found.Quorum {
+			t.hint = j.downMemberHint(m.Name)
 		}
 		j.find(Error, "etcd-member-down", m.Name, because("its etcd member is down", t.text), t.hint)
 	}
@@ -94,11 +95,13 @@ func (j *judge) etcd() {
 	}
 }
 
-// runningMemberHint returns the advice for an unhealthy member whose unit shows no failure.
-func (j *judge) runningMemberHint(host string) string {
+// downMemberHint returns the advice for an unhealthy member whose unit shows no failure.
+func (j *judge) downMemberHint(host string) string {
 	switch unit, _ := j.Observed.Facts(host).Unit(etcdUnit); {
-	case !unit.Running() && !unit.Starting():
-		return ""
+	case slices.ContainsFunc(j.Health, func(f plan.HealthFinding) bool { return f.Code == reverted.CodeHost && f.Host == host }):
+		return "the host went back in time: see the finding " + reverted.CodeHost
+	case unit.MainPID == 0:
+		return "etcd has no process: `systemctl status etcd` on the host shows the state of its unit"
 	case unit.Age <= fact.Settling:
 		return "etcd started less than a minute ago, and may still join the others or crash: run status again"
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/status"
 )
@@ -32,13 +33,17 @@ func TestEtcdData(t *testing.T) {
 			w.members.Members[1].Healthy = false
 		}, status.Error, "crashes: fatal: discovery failed: walpb: crc mismatch", "replace this member"},
 		"a member has just started": {func(w *world) {
-			w.unit("master-2", "etcd.service", fact.Unit{LoadState: "loaded", ActiveState: "activating", SubState: "start", UnitFileState: "enabled", Age: time.Second})
+			w.unit("master-2", "etcd.service", fact.Unit{LoadState: "loaded", ActiveState: "activating", SubState: "start", UnitFileState: "enabled", MainPID: 7, Age: time.Second})
 			w.members.Members[1].Healthy = false
 		}, status.Error, "member is down", "run status again"},
 		"a member runs, but is not healthy": {func(w *world) {
-			w.unit("master-2", "etcd.service", fact.Unit{LoadState: "loaded", ActiveState: "active", SubState: "running", UnitFileState: "enabled", Age: time.Hour})
+			w.unit("master-2", "etcd.service", fact.Unit{LoadState: "loaded", ActiveState: "active", SubState: "running", UnitFileState: "enabled", MainPID: 7, Age: time.Hour})
 			w.members.Members[1].Healthy = false
 		}, status.Error, "member is down", "the cause is unknown"},
+		"a member hangs before its start": {func(w *world) {
+			w.unit("master-2", "etcd.service", fact.Unit{LoadState: "loaded", ActiveState: "activating", SubState: "start-pre", UnitFileState: "enabled"})
+			w.members.Members[1].Healthy = false
+		}, status.Error, "member is down", "no process"},
 		"all members crash": {func(w *world) {
 			for _, m := range w.members.Members {
 				crash(w, m.Name, "starting\npanic: freepages: failed to get all reachable pages")
@@ -55,5 +60,15 @@ func TestEtcdData(t *testing.T) {
 				t.Errorf("findings: %+v", findings)
 			}
 		})
+	}
+}
+
+func TestRevertedMemberIsNoUnknownCause(t *testing.T) {
+	w := newWorld(t)
+	w.members.Members[1].Healthy = false
+	d := w.delta()
+	d.Health = append(d.Health, plan.HealthFinding{Code: "host-reverted", Host: "master-2"})
+	if f := status.New(d, w.failed).Findings[0]; f.Code != "etcd-member-down" || !strings.Contains(f.Hint, "went back in time") {
+		t.Errorf("got %+v", f)
 	}
 }

@@ -73,6 +73,9 @@ func (g Guard) addsEtcdHost(host string) bool {
 
 // DataProblems reports lost etcd data that an apply can't recover.
 func (g Guard) DataProblems() []model.Problem {
+	if problems := RevertedMajority(g.View); problems != nil {
+		return problems // a member has newer data than the snapshots that the other hints restore
+	}
 	diverged, _ := g.CheckHistory(g.Observed.Cluster)
 	return append(g.missingEtcdData(), diverged...)
 }

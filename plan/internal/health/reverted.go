@@ -8,6 +8,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/etcd"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/reverted"
@@ -24,15 +25,10 @@ func (j *judge) revertedHosts() {
 	for _, host := range j.Plan.HostNames {
 		if why := reverted.Evidence(j.View, host); why != "" {
 			back[host] = true
-			hint := "`kinstall apply " + model.ShellWord(j.Plan.Inventory.Path) + "` brings it forward"
-			// A member panics if the leader remembers a longer log for it. That may not have happened yet.
-			if len(members) > 1 && slices.ContainsFunc(members, func(h *inventory.Host) bool { return h.Name == host }) {
-				hint += ", unless its etcd member crashes because of the old data. In that case, first follow the hint that status or the apply prints for the crash"
-			}
-			j.report(reverted.CodeHost, host, "went back in time: "+why, hint+"; see docs/guides/disaster-recovery.md#revert-a-vm-snapshot")
+			j.report(reverted.CodeHost, host, "went back in time: "+why, j.revertedHint(host)+"; see docs/guides/disaster-recovery.md#revert-a-vm-snapshot")
 		}
 	}
-	if len(members) == 0 || !j.Plan.Inventory.Kubernetes() {
+	if len(members) == 0 || !j.Plan.Inventory.Kubernetes() || etcd.RevertedMajority(j.View) != nil {
 		return
 	}
 	why := j.lostWrites()
@@ -53,6 +49,20 @@ func (j *judge) revertedHosts() {
 	} else {
 		j.report("etcd-reverted", model.Cluster, summary, "run `kinstall apply "+model.ShellWord(j.Plan.Inventory.Path)+"`. "+own)
 	}
+}
+
+// revertedHint says how to bring a host forward.
+func (j *judge) revertedHint(host string) string {
+	inv := j.Plan.Inventory
+	if etcd.RevertedMajority(j.View) != nil {
+		return "a restore brings it forward"
+	}
+	hint := "`kinstall apply " + model.ShellWord(inv.Path) + "` brings it forward"
+	// A member panics if the leader remembers a longer log for it. That may not have happened yet.
+	if h, ok := inv.Host(host); ok && h.Has(inventory.RoleEtcd) && len(inv.With(inventory.RoleEtcd)) > 1 {
+		hint += ", unless its etcd member crashes because of the old data. In that case, first follow the hint that status or the apply prints for the crash"
+	}
+	return hint
 }
 
 // lostWrites returns the evidence of the kubelets that etcd has lost writes, or "".

@@ -1,0 +1,35 @@
+package etcd
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/reverted"
+	"github.com/kinstall/kinstall/plan/inventory"
+)
+
+// RevertedMajority reports a problem if most members, but not all, went back in time. They can
+// elect a leader that lacks committed writes. Raft assumes that this never happens, so the other
+// members keep their different data, and may still pass their health checks.
+func RevertedMajority(v model.View) []model.Problem {
+	inv := v.Plan.Inventory
+	var back, others []string
+	for _, h := range inv.With(inventory.RoleEtcd) {
+		if facts, ok := v.Observed.Learnt(h.Name); ok && LacksLog(inv, facts) {
+			continue
+		}
+		if reverted.Evidence(v, h.Name) != "" {
+			back = append(back, h.Name)
+		} else {
+			others = append(others, h.Name)
+		}
+	}
+	if len(others) == 0 || len(back) <= len(others) {
+		return nil
+	}
+	return []model.Problem{{Code: "etcd-majority-reverted", Host: model.Cluster,
+		Summary: fmt.Sprintf("etcd's members may have different data: %s went back in time, and can outvote %s", model.Enumerate(back), model.Enumerate(others)),
+		Hint: fmt.Sprintf("do not replace a member. `%s` gives all members the data from before the revert, but may lose the writes since. To keep the reverted data instead, use `-from %s`",
+			model.RestoreCommand(inv, "-from", strings.Join(others, ",")), strings.Join(back, ","))}}
+}
