@@ -170,7 +170,7 @@ test-distributions: needs-test-distributions build ## test a cluster on Debian 1
 
 .PHONY: test-states
 test-states: export KINSTALL_TESTS = states
-test-states: needs-test-states build ## test preflight checks on previously used machines, and drift, faults and reverted hosts in a running cluster (65 minutes)
+test-states: needs-test-states build ## test preflight checks on previously used machines, and drift, faults and reverted hosts in a running cluster (70 minutes)
 	$(E2E) -run '^TestState' ./e2e
 
 .PHONY: test-availability
