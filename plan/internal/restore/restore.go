@@ -48,6 +48,9 @@ func (r Planner) Diff(current model.View) *apply.Delta {
 		d.Problems = slices.Delete(d.Problems, i, i+1)
 		d.Risks = append(d.Risks, model.Problem{Code: apply.CodeSecondCluster, Host: model.Cluster, Summary: "the nodes join a new control plane; keep the old control-plane nodes switched off"})
 	}
+	if catchesUp(v, d.Upgrade) { // the API is down, so this is no rolling upgrade
+		d.Risks, d.Upgrade = append(d.Risks, catchUpRisk(d.Upgrade)), nil
+	}
 	var keyProblems []model.Problem
 	d.Keys, keyProblems = keys.Changes(p, v.Observed, r.backupKeys)
 	items, stepProblems := apply.Compare(d, nil)
