@@ -110,10 +110,11 @@ func TestStateReverted(t *testing.T) {
 	})
 }
 
-// TestStateRevertedMember reverts one, and then two, of three control-plane nodes to before a change of the inventory.
+// TestStateRevertedMember reverts one of three control-plane nodes to before a change of the inventory,
+// and then two to before an upgrade.
 func TestStateRevertedMember(t *testing.T) {
 	partOf(t, "states")
-	w := newServiceWorld(t, "e2e-member", nil, append(currentVersion(), `, kunlun = "22", taishan = "23"`, "", `shaolin = "11"`, `shaolin = "11", wudang = "12", emei = "13"`)...)
+	w := newServiceWorld(t, "e2e-member", nil, `, kunlun = "22", taishan = "23"`, "", `shaolin = "11"`, `shaolin = "11", wudang = "12", emei = "13"`)
 	w.apply(t)
 	w.offline(t, w.lab.Snapshot, "shaolin")
 	w.reports(t)
@@ -131,12 +132,16 @@ func TestStateRevertedMember(t *testing.T) {
 
 	w.offline(t, w.lab.Snapshot, "shaolin", "wudang")
 	w.reports(t)
-	w.edit(t, `v = "3"`, `v = "2"`)
+	w.edit(t, components.PreviousKubernetes, components.Default().Kubernetes)
+	w.edit(t, w.load(t).Etcd.Version, components.Default().Etcd)
 	w.apply(t)
 	w.mustKubectl(t, "create", "configmap", "precious")
 	w.offline(t, w.lab.Revert, "shaolin", "wudang")
 	w.reports(t, "can outvote emei")
-	w.shell(t, etcdCommand(t, w.hintOf(t, "etcd-majority-reverted"), "kinstall restore")+" -yes -clear")
+	etcdSays(t, w.run(t, "plan", "-limit", "emei", w.inventory).String(), "can outvote emei")
+	hint := w.hintOf(t, "etcd-majority-reverted")
+	w.ssh(t, "emei", etcdCommand(t, hint, "systemctl stop"))
+	w.shell(t, etcdCommand(t, hint, "kinstall restore")+" -yes -clear")
 	w.mustKubectl(t, "get", "configmap/precious")
 	w.comesForward(t)
 }

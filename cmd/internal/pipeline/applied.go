@@ -21,9 +21,11 @@ func appliedPath(host string, o plan.Observation) string {
 }
 
 func recallApplies(observed plan.Observed) {
-	for host, o := range observed.Hosts {
-		if text, err := os.ReadFile(appliedPath(host, o)); err == nil && o.Applied.UnmarshalText(text) == nil {
-			observed.Hosts[host] = o
+	for _, observations := range []map[string]plan.Observation{observed.Hosts, observed.Elsewhere} {
+		for host, o := range observations {
+			if text, err := os.ReadFile(appliedPath(host, o)); err == nil && o.Applied.UnmarshalText(text) == nil {
+				observations[host] = o
+			}
 		}
 	}
 }

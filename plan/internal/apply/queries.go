@@ -59,7 +59,7 @@ func networkPolicyQueries(p *model.Index) []fact.Query {
 
 // ElsewhereQueries returns the queries for a host that -limit excludes, or that is being removed.
 func (Ordinary) ElsewhereQueries(p *model.Index, h inventory.Host) []fact.Query {
-	return fact.Merge(etcd.MemberQueries(p, h), model.VersionQueries(h), settings.DataDirQueries(p.Inventory, h), keys.ElsewhereQueries(p, h), historyQueries(p, h))
+	return fact.Merge(etcd.MemberQueries(p, h), model.VersionQueries(h), settings.DataDirQueries(p.Inventory, h), keys.ElsewhereQueries(p, h), historyQueries(p, h), reverted.Queries())
 }
 
 // StoredQueries returns the queries that find out which keys encrypt the objects in etcd.

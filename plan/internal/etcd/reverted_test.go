@@ -1,6 +1,7 @@
 package etcd_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,18 +12,25 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
+// wentBack makes the state files of hosts older than the workstation's last apply.
+func wentBack(c *plantest.EtcdCase, hosts ...string) *plantest.EtcdCase {
+	for _, observations := range []map[string]plan.Observation{c.Hosts, c.Elsewhere} {
+		for _, host := range hosts {
+			if o, ok := observations[host]; ok {
+				o.Applied = time.Unix(2000, 0)
+				o.Facts.Put(fact.Key{Kind: fact.KindFile, Name: fact.StatePath}, fact.File{Exists: true, MTime: time.Unix(1000, 0)})
+				observations[host] = o
+			}
+		}
+	}
+	return c
+}
+
 func TestRevertedMajority(t *testing.T) {
 	inv := plantest.LoadDraft(t, plantest.Upgradable(36, 3))
 	w, p := plantest.Living(t, inv), plantest.CompileWith(t, inv, plantest.ModelCA())
 	revert := func(hosts ...string) *plantest.EtcdCase {
-		c := plantest.NewEtcdCase(w, p)
-		for _, host := range hosts {
-			o := c.Hosts[host]
-			o.Applied = time.Unix(2000, 0)
-			o.Facts.Put(fact.Key{Kind: fact.KindFile, Name: fact.StatePath}, fact.File{Exists: true, MTime: time.Unix(1000, 0)})
-			c.Hosts[host] = o
-		}
-		return c
+		return wentBack(plantest.NewEtcdCase(w, p), hosts...)
 	}
 	emptyThird := revert("master-0", "master-1")
 	emptyThird.Wipe("master-2")
@@ -32,7 +40,7 @@ func TestRevertedMajority(t *testing.T) {
 
 	c := revert("master-0", "master-1")
 	d := c.Diff(p)
-	plantest.ContainsInOrder(t, plantest.ProblemsText(d.Problems), "master-0 and master-1 went back in time", "-from master-2`", "-from master-0,master-1")
+	plantest.ContainsInOrder(t, plantest.ProblemsText(d.Problems), "master-0 and master-1 went back in time", "`systemctl stop etcd` on master-2", "-from master-2`", "-from master-0,master-1")
 	for _, f := range d.Health {
 		if strings.Contains(f.Hint, "kinstall apply") {
 			t.Errorf("the apply is refused, but a hint advises it: %+v", f)
@@ -43,5 +51,19 @@ func TestRevertedMajority(t *testing.T) {
 	c.Crash(`{"level":"fatal","error":"found data inconsistency with peers"}`, "master-2")
 	if hint := plantest.ItemsOf(c.Diff(p))[plan.NewStepID("master-2", plan.EtcdUnit)].Change.Hint; strings.Contains(hint, "replace this member") {
 		t.Errorf("the hint discards the only current data: %s", hint)
+	}
+}
+
+func TestRevertedMajorityWithLimit(t *testing.T) {
+	inv := plantest.LoadDraft(t, plantest.Upgradable(36, 3))
+	w, all := plantest.Living(t, inv), plantest.CompileWith(t, inv, plantest.ModelCA())
+	for _, limit := range [][]string{{"master-0"}, {"master-2"}, {"master-0", "master-1"}} {
+		p := all.Limit(limit)
+		if !slices.ContainsFunc(p.ElsewhereQueries("master-1"), func(q fact.Query) bool { return q.Name == fact.StatePath }) {
+			t.Error("no query for the state file of an excluded member")
+		}
+		c := wentBack(plantest.NewEtcdCase(w, p), "master-0", "master-1")
+		plantest.ContainsInOrder(t, plantest.ProblemsText(c.Diff(p).EtcdDataProblems()), "can outvote master-2")
+		plantest.ContainsInOrder(t, plantest.ProblemsText(wentBack(c, "master-2").Diff(p).EtcdDataProblems()))
 	}
 }
