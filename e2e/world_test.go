@@ -403,7 +403,11 @@ func (w *world) kubectl(t *testing.T, args ...string) result {
 func (w *world) kubectlContext(ctx context.Context, t *testing.T, args ...string) result {
 	t.Helper()
 	kubectl := filepath.Join(w.mirror.Dir, "dl.k8s.io/release/v"+components.Default().Kubernetes+"/bin/linux/amd64/kubectl")
-	return w.execContext(ctx, t, append([]string{kubectl, "--kubeconfig", w.administrator(t), "--request-timeout=5s"}, args...)...)
+	timeout := "5s"
+	if slices.Contains(args, "-f") { // kubectl downloads the OpenAPI document, which a new API server must first build
+		timeout = "30s"
+	}
+	return w.execContext(ctx, t, append([]string{kubectl, "--kubeconfig", w.administrator(t), "--request-timeout=" + timeout}, args...)...)
 }
 
 func (w *world) mustKubectl(t *testing.T, args ...string) string {
