@@ -127,6 +127,8 @@ func TestStateRevertedMember(t *testing.T) {
 		replace := etcdCommand(t, w.reports(t, "replace this member"), "systemctl stop etcd")
 		etcdSays(t, oneLine(r.stdout+r.stderr), replace)
 		w.ssh(t, "shaolin", replace)
+	} else {
+		t.Log(r)
 	}
 	w.comesForward(t)
 

@@ -57,9 +57,9 @@ func (u Unit) waitsForRestart() bool {
 }
 
 // The flapping method reports whether systemd has restarted the unit more than once, and the last
-// restart was at most one minute (Settling) ago.
+// restart was at most one minute (Settling) ago. During ExecStartPre, systemd reports no start time.
 func (u Unit) flapping() bool {
-	return u.NRestarts > 1 && u.Started != "" && u.Age <= Settling
+	return u.NRestarts > 1 && (u.Started != "" && u.Age <= Settling || u.SubState == "start-pre")
 }
 
 // Trouble describes the failure of a unit that should be running: "failed: exit code 203/EXEC,

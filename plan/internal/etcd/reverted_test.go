@@ -67,3 +67,28 @@ func TestRevertedMajorityWithLimit(t *testing.T) {
 		plantest.ContainsInOrder(t, plantest.ProblemsText(wentBack(c, "master-2").Diff(p).EtcdDataProblems()))
 	}
 }
+
+// TestMemberBetweenCrashes observes a crashing member while its unit shows no failure.
+func TestMemberBetweenCrashes(t *testing.T) {
+	inv := plantest.LoadDraft(t, plantest.Upgradable(36, 3))
+	w, p := plantest.Living(t, inv), plantest.CompileWith(t, inv, plantest.ModelCA())
+	for name, state := range map[string]struct {
+		edit func(*fact.Unit)
+		want resource.Action
+	}{
+		"before a later start": {func(u *fact.Unit) {
+			u.ActiveState, u.SubState, u.Started, u.NRestarts = "activating", "start-pre", "", 7
+		}, resource.Create},
+		"in the first start": {func(u *fact.Unit) { u.ActiveState, u.SubState = "activating", "start" }, resource.Verify},
+		"after one restart":  {func(u *fact.Unit) { u.NRestarts, u.Age = 1, time.Second }, resource.Verify},
+	} {
+		c := plantest.NewEtcdCase(w, p)
+		unit, _ := c.Facts("master-0").Unit("etcd.service")
+		state.edit(&unit)
+		c.Crash("", "master-0")
+		c.Facts("master-0").Put(fact.Key{Kind: fact.KindUnit, Name: "etcd.service"}, unit)
+		if got := plantest.ItemsOf(c.Diff(p))[plan.NewStepID("master-0", plan.EtcdUnit)].Change.Action; got != state.want {
+			t.Errorf("%s: the action is %s, want %s", name, got, state.want)
+		}
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // EtcdStopped reports whether too few etcd units are running to form a quorum.
@@ -22,6 +23,22 @@ func EtcdStopped(v model.View) bool {
 		}
 	}
 	return stopped > (len(members)-1)/2
+}
+
+// startingMembers makes the apply wait for each unhealthy member that has only just started. Its
+// unit shows no failure, but it may be about to crash.
+func (j *judge) startingMembers() {
+	found, _ := j.Observed.Cluster.EtcdMembers()
+	for _, m := range found.Members {
+		unit, err := j.Observed.Facts(m.Name).Unit(layout.EtcdService)
+		if m.Healthy || m.Learner || !found.Quorum || err != nil || unit.Running() && unit.Age > fact.Settling {
+			continue
+		}
+		if item := j.item(model.NewStepID(m.Name, layout.EtcdUnit)); item != nil && item.Change.Action == resource.NoOp {
+			item.Change.Action = resource.Verify
+			item.Change.Reasons = append(item.Change.Reasons, resource.Reason{Cause: resource.Drift, Text: "is starting, and not healthy yet"})
+		}
+	}
 }
 
 //go:embed etcd_disk.sh

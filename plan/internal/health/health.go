@@ -35,6 +35,7 @@ func Check(v model.View, items []model.Item, mayRestart bool) []model.HealthFind
 	j := &judge{View: v, Items: items, mayRestart: mayRestart}
 	j.registerAgain()
 	j.found, _ = v.Observed.Cluster.Health() // empty if no API server answers
+	j.startingMembers()
 	j.revertedHosts()
 	j.stalledKubelets()
 	j.daemons()
