@@ -270,6 +270,12 @@ func TestImportAndGrow(t *testing.T) {
 				return ""
 			})
 			t.Logf("kubeadm's admin.conf works at the VIP %s after the power cut", took.Round(100*time.Millisecond))
+			eventually(t, 3*time.Minute, "a new controller manager notices the power cut", func() string {
+				if r := m.kubectl(t, "--server", "https://"+vip, "get", "node/shaolin"); !strings.Contains(r.stdout, "NotReady") {
+					return r.String()
+				}
+				return ""
+			})
 			done()
 		}},
 	})
