@@ -108,7 +108,7 @@ func (j *judge) downMemberHint(host string) string {
 	return "the cause is unknown. Its process runs, and the other members have a quorum. `journalctl -u etcd` on the host shows its log"
 }
 
-// noQuorumHint advises a restore only for lost machines. Members that run need none.
+// noQuorumHint advises a restore only for lost or reverted machines. Other members need none.
 func (j *judge) noQuorumHint(found fact.EtcdMembers) string {
 	var running []string
 	for _, m := range found.Members {
@@ -117,6 +117,8 @@ func (j *judge) noQuorumHint(found fact.EtcdMembers) string {
 		}
 	}
 	switch {
+	case slices.ContainsFunc(j.EtcdDataProblems(), func(p plan.Problem) bool { return p.Code == reverted.CodeMajority }):
+		return "follow the hint for " + reverted.CodeMajority
 	case 2*len(running) > len(found.Members):
 		return "enough members run (" + strings.Join(running, ", ") + "), so do not restore: `journalctl -u etcd` shows why they elect no leader. They must reach each other on port 2380"
 	case !slices.ContainsFunc(found.Members, func(m fact.EtcdMember) bool { _, reached := j.Observed.Learnt(m.Name); return !reached }):

@@ -72,3 +72,21 @@ func TestRevertedMemberIsNoUnknownCause(t *testing.T) {
 		t.Errorf("got %+v", f)
 	}
 }
+
+func TestRevertedMajorityWithoutQuorum(t *testing.T) {
+	w := newWorld(t)
+	w.members.Quorum = false
+	for _, m := range w.members.Members[:2] {
+		w.put(m.Name, fact.KindFile, fact.StatePath, fact.File{Exists: true, MTime: time.Unix(1000, 0)})
+		o := w.observed.Hosts[m.Name]
+		o.Applied = time.Unix(2000, 0)
+		w.observed.Hosts[m.Name] = o
+	}
+	hints := map[string]string{}
+	for _, f := range status.New(w.delta(), w.failed).Findings {
+		hints[f.Code] = f.Hint
+	}
+	if hints["etcd-majority-reverted"] == "" || !strings.Contains(hints["etcd-no-quorum"], "etcd-majority-reverted") {
+		t.Errorf("the hints must agree: %q", hints)
+	}
+}

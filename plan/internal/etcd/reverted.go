@@ -33,7 +33,7 @@ func RevertedMajority(v model.View) []model.Problem {
 	if len(others) == 0 || len(back) <= len(others) {
 		return nil
 	}
-	return []model.Problem{{Code: "etcd-majority-reverted", Host: model.Cluster,
+	return []model.Problem{{Code: reverted.CodeMajority, Host: model.Cluster,
 		Summary: fmt.Sprintf("etcd's members may have different data: %s went back in time, and can outvote %s", model.Enumerate(back), model.Enumerate(others)),
 		Hint: fmt.Sprintf("do not replace a member. Run `systemctl stop etcd` on %s now, because the others can overwrite that data. Then copy it to all members with `%s`. "+
 			"You may lose the writes since the revert. To keep what the reverted members have now, use `-from %s`. See docs/guides/disaster-recovery.md#most-members-were-reverted",

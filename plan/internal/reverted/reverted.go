@@ -14,8 +14,11 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// CodeHost is the code of the finding.
-const CodeHost = "host-reverted"
+// The codes for a reverted host, and for a reverted majority of etcd's members.
+const (
+	CodeHost     = "host-reverted"
+	CodeMajority = "etcd-majority-reverted"
+)
 
 // clockCorrection is how far a host's clock may step back during an apply.
 const clockCorrection = 2 * time.Second
