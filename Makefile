@@ -170,7 +170,7 @@ test-distributions: needs-test-distributions build ## test a cluster on Debian 1
 
 .PHONY: test-states
 test-states: export KINSTALL_TESTS = states
-test-states: needs-test-states build ## test preflight checks on previously used machines, and drift, faults and reverted hosts in a running cluster (70 minutes)
+test-states: needs-test-states build ## test preflight checks on previously used machines, and drift, faults and reverted hosts in a running cluster (80 minutes)
 	$(E2E) -run '^TestState' ./e2e
 
 .PHONY: test-availability
@@ -195,7 +195,7 @@ test-newcomer: needs-test-newcomer build ## follow the README on a virtual machi
 
 .PHONY: test-import
 test-import: export KINSTALL_TESTS = import
-test-import: needs-test-import build ## import clusters that kubeadm installed, then take over, grow, upgrade and roll them back (40 minutes)
+test-import: needs-test-import build ## import clusters that kubeadm installed, then take over, grow, upgrade and roll them back (60 minutes)
 	$(E2E) -run '^TestImport' ./e2e
 	@# These tests need the kubeadm binaries that the tests above have built.
 	$(E2E) ./cmd/internal/kubeadm/...
