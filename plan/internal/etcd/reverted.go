@@ -15,10 +15,10 @@ import (
 // members keep their different data, and may still pass their health checks.
 func RevertedMajority(v model.View) []model.Problem {
 	inv := v.Plan.Inventory
-	all := map[string]model.Observation{} // including the members that -limit excludes
-	maps.Copy(all, v.Observed.Elsewhere)
-	maps.Copy(all, v.Observed.Hosts)
-	v.Observed.Hosts = all
+	if all := maps.Clone(v.Observed.Elsewhere); len(all) > 0 { // include the members that -limit excludes
+		maps.Copy(all, v.Observed.Hosts)
+		v.Observed.Hosts = all
+	}
 	var back, others []string
 	for _, h := range inv.With(inventory.RoleEtcd) {
 		if facts, ok := v.Observed.Learnt(h.Name); ok && LacksLog(inv, facts) {
@@ -35,7 +35,7 @@ func RevertedMajority(v model.View) []model.Problem {
 	}
 	return []model.Problem{{Code: reverted.CodeMajority, Host: model.Cluster,
 		Summary: fmt.Sprintf("etcd's members may have different data: %s went back in time, and can outvote %s", model.Enumerate(back), model.Enumerate(others)),
-		Hint: fmt.Sprintf("do not replace a member. Run `systemctl stop etcd` on %s now, because the others can overwrite that data. Then copy it to all members with `%s`. "+
+		Hint: fmt.Sprintf("do not replace a member. Run `systemctl stop etcd` on %s now, because the others can overwrite the data there. Then copy it to all members with `%s`. "+
 			"You may lose the writes since the revert. To keep what the reverted members have now, use `-from %s`. See docs/guides/disaster-recovery.md#most-members-were-reverted",
 			model.Enumerate(others), model.RestoreCommand(inv, "-from", strings.Join(others, ",")), strings.Join(back, ","))}}
 }
