@@ -98,6 +98,7 @@ func TestUnitFailureDescription(t *testing.T) {
 		{"crashes: exit code 1, restarted 12 times", Unit{ActiveState: "activating", SubState: "auto-restart", Result: "exit-code", ExecMainCode: 1, ExecMainStatus: 1, NRestarts: 12}},
 		{"crashes: restarted 2 times", Unit{ActiveState: "activating", SubState: "auto-restart-queued", Result: "success", ExecMainCode: 1, NRestarts: 2}},
 		{"crashes: restarted 4 times", Unit{ActiveState: "activating", SubState: "start", Result: "success", NRestarts: 4, Started: "b/1", Age: Settling}},
+		{"crashes: restarted 5 times", Unit{ActiveState: "deactivating", SubState: "stop-post", Result: "success", NRestarts: 5, Started: "b/1", Age: Settling}},
 		{"running, but unstable: restarted 3 times", Unit{ActiveState: "active", SubState: "running", Result: "success", NRestarts: 3, Started: "b/1", Age: Settling}},
 		{"", Unit{ActiveState: "active", SubState: "running", Result: "success", NRestarts: 3, Started: "b/1", Age: Settling + 1}},
 	} {

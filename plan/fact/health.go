@@ -69,7 +69,7 @@ func (u Unit) Trouble() string {
 	switch {
 	case u.ActiveState == "failed":
 		state = "failed"
-	case u.waitsForRestart(), u.ActiveState == "activating" && u.flapping():
+	case u.waitsForRestart(), (u.ActiveState == "activating" || u.SubState == "stop-post") && u.flapping():
 		state = "crashes"
 	case u.Running() && u.flapping():
 		state = "running, but unstable"
