@@ -254,10 +254,10 @@ func PKIQueries() []fact.Query {
 	return queries
 }
 
-// ElsewhereQueries returns PKIQueries for a control-plane node that -limit excludes, and nil for
-// any other host.
+// ElsewhereQueries returns PKIQueries for a control-plane node or an etcd member that -limit
+// excludes, and nil for any other host.
 func ElsewhereQueries(p *model.Index, h inventory.Host) []fact.Query {
-	if p.PKI == nil || !slices.ContainsFunc(model.ControlPlane(p.Inventory), func(other *inventory.Host) bool { return other.Name == h.Name }) {
+	if listed, ok := p.Inventory.Host(h.Name); p.PKI == nil || !ok || !listed.Has(inventory.RoleMaster) && !listed.Has(inventory.RoleEtcd) {
 		return nil
 	}
 	return PKIQueries()
