@@ -9,6 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/addon"
 	"github.com/kinstall/kinstall/plan/internal/apply"
+	"github.com/kinstall/kinstall/plan/internal/etcd"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/reverted"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -132,6 +133,15 @@ func (d *Delta) HistoryOnSuccess(run Run) HistoryFile { return d.current().Histo
 // Applied returns the hosts' new values of Observation.Applied, once the delta has been applied.
 func (d *Delta) Applied() map[string]time.Time {
 	return reverted.Applied(d.current().View, d.Items, d.Health)
+}
+
+// RevertedMembers returns the hosts' values of Observation.RevertedCluster while the delta is being
+// applied. It returns nil unless the delta restores a reverted majority of etcd's members.
+func (d *Delta) RevertedMembers() map[string]uint64 {
+	if c := d.current(); c.ReplacesData && etcd.RevertedMajority(c.View) != nil {
+		return reverted.Members(c.View)
+	}
+	return nil
 }
 
 // ObservedObject returns the Kubernetes object of a step, as kinstall read it from the cluster. The

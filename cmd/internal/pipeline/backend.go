@@ -95,9 +95,10 @@ type realFleet struct {
 // Apply implements Fleet.
 func (f *realFleet) Apply(ctx context.Context, d *plan.Delta, notify func(provision.Event)) (*provision.Report, error) {
 	executor := &provision.Executor{Fleet: f.Fleet, Releases: f.releases, Snapshots: f.snapshots, Notify: notify}
+	rememberReverted(d.Observed, d.RevertedMembers())
 	report, err := executor.Apply(ctx, d)
 	if err == nil {
-		rememberApply(d)
+		rememberApply(d.Observed, d.Applied())
 	}
 	return report, err
 }

@@ -8,21 +8,13 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/plantest"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// wentBack makes the state files of hosts older than the workstation's last apply.
 func wentBack(c *plantest.EtcdCase, hosts ...string) *plantest.EtcdCase {
-	for _, observations := range []map[string]plan.Observation{c.Hosts, c.Elsewhere} {
-		for _, host := range hosts {
-			if o, ok := observations[host]; ok {
-				o.Applied = time.Unix(2000, 0)
-				o.Facts.Put(fact.Key{Kind: fact.KindFile, Name: fact.StatePath}, fact.File{Exists: true, MTime: time.Unix(1000, 0)})
-				observations[host] = o
-			}
-		}
-	}
+	plantest.WentBack(c.Observed, hosts...)
 	return c
 }
 
@@ -54,6 +46,28 @@ func TestRevertedMajority(t *testing.T) {
 	}
 }
 
+func TestRevertedMajorityAfterFailedRestore(t *testing.T) {
+	inv := plantest.LoadDraft(t, plantest.Upgradable(36, 3))
+	w, p := plantest.Living(t, inv), plantest.CompileWith(t, inv, plantest.ModelCA())
+	restore := wentBack(plantest.NewEtcdCase(w, p), "master-0", "master-1").Diff(p.Restore(resource.Snapshot{SHA256: "x", Revision: 500}))
+	c := plantest.NewEtcdCase(w, p) // the restore has rewritten the state files
+	for host, id := range restore.RevertedMembers() {
+		o := c.Hosts[host]
+		o.RevertedCluster = id
+		c.Hosts[host] = o
+	}
+	plantest.ContainsInOrder(t, plantest.ProblemsText(c.Diff(p).EtcdDataProblems()), "can outvote master-2")
+
+	for _, host := range []string{"master-0", "master-1", "master-2"} { // a colleague finishes the restore
+		data, _ := c.Facts(host).EtcdData(layout.LogDirectory(inv))
+		data.ClusterID++
+		c.Facts(host).Put(fact.Key{Kind: fact.KindEtcdData, Name: layout.LogDirectory(inv)}, data)
+	}
+	if text := plantest.ProblemsText(c.Diff(p).EtcdDataProblems()); strings.Contains(text, "can outvote") {
+		t.Errorf("the restored members still count as reverted: %s", text)
+	}
+}
+
 func TestRevertedMajorityWithLimit(t *testing.T) {
 	inv := plantest.LoadDraft(t, plantest.Upgradable(36, 3))
 	w, all := plantest.Living(t, inv), plantest.CompileWith(t, inv, plantest.ModelCA())
@@ -65,6 +79,15 @@ func TestRevertedMajorityWithLimit(t *testing.T) {
 		c := wentBack(plantest.NewEtcdCase(w, p), "master-0", "master-1")
 		plantest.ContainsInOrder(t, plantest.ProblemsText(c.Diff(p).EtcdDataProblems()), "can outvote master-2")
 		plantest.ContainsInOrder(t, plantest.ProblemsText(wentBack(c, "master-2").Diff(p).EtcdDataProblems()))
+	}
+}
+
+func TestLimitReadsTheCAOfSeparateMembers(t *testing.T) {
+	draft := plantest.Upgradable(36, 3)
+	draft.Members = []string{"master-0", "worker-0", "worker-1"}
+	p := plan.PKIPlan(plantest.LoadDraft(t, draft), plantest.ModelCA())
+	if !slices.ContainsFunc(p.ElsewhereQueries("worker-1"), func(q fact.Query) bool { return q.Name == layout.EtcdCAFile && q.Content }) {
+		t.Error("no query for the etcd CA of an excluded member")
 	}
 }
 

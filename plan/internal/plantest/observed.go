@@ -146,3 +146,16 @@ func Becomes(t *testing.T, a CA, old, next *plan.Plan) plan.Observed {
 const StoryCluster = 0xc1
 
 var Backup = resource.Snapshot{SHA256: strings.Repeat("ab", 32), Size: 1 << 20, Revision: 41, Taken: "2027-01-02 03:04 UTC"}
+
+// WentBack makes the state files of hosts older than the workstation's last apply.
+func WentBack(observed plan.Observed, hosts ...string) {
+	for _, observations := range []map[string]plan.Observation{observed.Hosts, observed.Elsewhere} {
+		for _, host := range hosts {
+			if o, ok := observations[host]; ok {
+				o.Applied = time.Unix(2000, 0)
+				o.Facts.Put(fact.Key{Kind: fact.KindFile, Name: fact.StatePath}, fact.File{Exists: true, MTime: time.Unix(1000, 0)})
+				observations[host] = o
+			}
+		}
+	}
+}

@@ -50,6 +50,7 @@ func (r Planner) Diff(current model.View) *apply.Delta {
 	}
 	if catchesUp(v, d.Upgrade) { // the API is down, so this is no rolling upgrade
 		d.Risks, d.Upgrade = append(d.Risks, catchUpRisk(d.Upgrade)), nil
+		d.Problems = slices.DeleteFunc(d.Problems, concernsRollingUpgrade)
 	}
 	var keyProblems []model.Problem
 	d.Keys, keyProblems = keys.Changes(p, v.Observed, r.backupKeys)

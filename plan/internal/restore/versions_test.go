@@ -3,9 +3,10 @@ package restore_test
 import (
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/plantest"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -30,10 +31,7 @@ func TestRestoreWithMixedVersions(t *testing.T) {
 			for _, host := range strings.Fields(c.hosts) {
 				observed.Hosts[host] = other.Hosts[host]
 			}
-			reverted := observed.Hosts["worker-1"]
-			reverted.Applied = time.Unix(2000, 0)
-			reverted.Facts.Put(fact.Key{Kind: fact.KindFile, Name: fact.StatePath}, fact.File{Exists: true, MTime: time.Unix(1000, 0)})
-			observed.Hosts["worker-1"] = reverted
+			plantest.WentBack(observed, "worker-1")
 			d := p.Diff(observed)
 			if c.refused {
 				plantest.ContainsInOrder(t, plantest.ProblemsText(d.Problems), "other versions than the hosts run")
@@ -43,4 +41,28 @@ func TestRestoreWithMixedVersions(t *testing.T) {
 			plantest.ContainsInOrder(t, plantest.ProblemsText(d.Risks), "Kubernetes 1.37.3", "without a drain")
 		})
 	}
+}
+
+// TestRestoreOfRevertedMajority checks that no refusal advises the apply, which is refused too.
+func TestRestoreOfRevertedMajority(t *testing.T) {
+	inv := plantest.LoadDraft(t, plantest.Upgradable(37, 3))
+	inv.Etcd.Version = "3.7.5" // a rolling upgrade from 3.6.8 needs a patch release first
+	p := plantest.CompileWith(t, inv, plantest.ModelCA()).Restore(resource.Snapshot{SHA256: "x", Revision: 500})
+	observed := plantest.Living(t, inv).Observe(p)
+	old := plantest.Living(t, plantest.LoadDraft(t, plantest.Upgradable(36, 3))).Observe(p)
+	for _, host := range []string{"master-0", "master-1", "worker-0"} { // the upgrade never reached the worker
+		observed.Hosts[host] = old.Hosts[host]
+	}
+	plantest.WentBack(observed, "master-0", "master-1")
+	observed.Facts("master-0").Put(fact.Key{Kind: fact.KindUnit, Name: "kubelet.service"}, fact.Unit{LoadState: "loaded", ActiveState: "inactive"})
+	d := p.Diff(observed)
+	plantest.ContainsInOrder(t, plantest.ProblemsText(d.Problems))
+	plantest.ContainsInOrder(t, plantest.ProblemsText(d.Risks), "etcd 3.7.5", "without a drain")
+
+	// The restore is interrupted after it has replaced the data of one member.
+	for host, id := range d.RevertedMembers() {
+		observed.Hosts[host] = plan.Observation{Facts: observed.Facts(host), RevertedCluster: id}
+	}
+	observed.Facts("master-0").Put(fact.Key{Kind: fact.KindEtcdData, Name: layout.LogDirectory(inv)}, fact.EtcdData{MemberID: 98, ClusterID: 99})
+	plantest.ContainsInOrder(t, plantest.ProblemsText(p.Diff(observed).Problems))
 }

@@ -10,7 +10,9 @@ import (
 	"github.com/kinstall/kinstall/internal/keyset"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/keys"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -31,7 +33,39 @@ func Evidence(v model.View, host string) string {
 	if names := keys.Replaced(v, host); len(names) > 0 {
 		return "it is older than pki/, because it still has " + keyset.Describe(names[0]) + " from before a rotation"
 	}
+	if id := v.Observed.Hosts[host].RevertedCluster; id != 0 && id == clusterID(v, host) {
+		return "your restore has not yet replaced its old etcd data"
+	}
 	return lostApply(v.Observed.Hosts[host])
+}
+
+// clusterID returns the cluster ID in a member's data, or 0. Each restore changes it.
+func clusterID(v model.View, host string) uint64 {
+	data, _ := v.Observed.Facts(host).EtcdData(layout.LogDirectory(v.Plan.Inventory))
+	return data.ClusterID
+}
+
+// Members returns the values of model.Observation.RevertedCluster for a restore that begins now. A
+// restore overwrites the other evidence before it replaces the data, and may fail in between.
+func Members(v model.View) map[string]uint64 {
+	ids := map[string]uint64{}
+	for _, h := range v.Plan.Inventory.With(inventory.RoleEtcd) {
+		if Evidence(v, h.Name) != "" {
+			ids[h.Name] = clusterID(v, h.Name)
+		}
+	}
+	return ids
+}
+
+// RestoreUnfinished reports whether any member still has the data that the restore of a reverted
+// majority began to replace.
+func RestoreUnfinished(v model.View) bool {
+	for _, o := range v.Observed.Hosts {
+		if o.RevertedCluster != 0 && slices.ContainsFunc(v.Plan.HostNames, func(host string) bool { return clusterID(v, host) == o.RevertedCluster }) {
+			return true
+		}
+	}
+	return false
 }
 
 // lostApply describes the apply of this workstation that a host lacks, or returns "".

@@ -1,0 +1,28 @@
+package pipeline
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"github.com/kinstall/kinstall/plan"
+)
+
+func TestRevertIsRememberedUntilSuccess(t *testing.T) {
+	t.Setenv("HOME", t.TempDir())
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	observe := func() plan.Observed {
+		observed := plan.Observed{Hosts: map[string]plan.Observation{"a": {}, "b": {}}}
+		recallApplies(observed)
+		return observed
+	}
+	rememberReverted(observe(), map[string]uint64{"a": math.MaxUint64})
+	if hosts := observe().Hosts; hosts["a"].RevertedCluster != math.MaxUint64 || hosts["b"].RevertedCluster != 0 {
+		t.Errorf("after a failed restore: %+v", hosts)
+	}
+	at := time.Unix(2000, 0)
+	rememberApply(observe(), map[string]time.Time{"a": at})
+	if a := observe().Hosts["a"]; a.RevertedCluster != 0 || !a.Applied.Equal(at) {
+		t.Errorf("after a successful restore: %+v", a)
+	}
+}
