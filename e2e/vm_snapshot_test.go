@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -18,7 +19,17 @@ done; true`
 		all = "cd /var/lib/etcd-backups && ls -d *"
 	)
 	// A larger database makes the snapshot last long enough to be interrupted.
-	w.ssh(t, host, "set -e; for i in 1 2 3 4 5 6 7 8; do head -c 1000000 /dev/urandom | "+etcdctl+" put /test/$i; done; "+backup+"first")
+	// An emulated member can exceed etcd's own timeout for such a write.
+	for i := range 8 {
+		put := fmt.Sprintf("head -c 1000000 /dev/urandom | %s put /test/%d", etcdctl, i)
+		eventually(t, vmWait, "a large write", func() string {
+			if out, err := w.lab.SSH(t.Context(), host, put).CombinedOutput(); err != nil {
+				return fmt.Sprintf("%v: %s", err, out)
+			}
+			return ""
+		})
+	}
+	w.ssh(t, host, backup+"first")
 	before := w.ssh(t, host, all)
 	w.cutPowerWhen(t, w.background(t, w.lab.SSH(t.Context(), host, backup+"second; sleep 3600")), host, "test -s /var/lib/etcd-backups/new.db.part")
 	if got := w.ssh(t, host, whole); !strings.HasPrefix(got, before) {
