@@ -185,7 +185,7 @@ test-examples: needs-test-examples build ## apply each example inventory and the
 
 .PHONY: test-vm
 test-vm: export KINSTALL_TESTS = vm
-test-vm: needs-test-vm build ## test on virtual machines: cgroup v2, AppArmor, SELinux, kernel modules, power cuts, Docker, arm64 and Vagrant (90 minutes without KVM)
+test-vm: needs-test-vm build ## test on virtual machines: cgroup v2, AppArmor, SELinux, kernel modules, power cuts, Docker, arm64 and Vagrant (2 hours without KVM)
 	$(E2E) -timeout 5h -run '^TestVM' ./e2e
 
 .PHONY: test-newcomer
@@ -206,7 +206,7 @@ test-conformance: needs-test-conformance build ## run the Kubernetes conformance
 	$(E2E) -run '^TestConformance$$' ./e2e
 
 .PHONY: test-all
-test-all: needs-test-all test test-networks test-changes test-access test-operations test-addons test-recipes test-earlier test-packages test-distributions test-states test-availability test-examples test-vm test-newcomer test-import test-faults ## run all of the tests above, and test-faults (10 hours)
+test-all: needs-test-all test test-networks test-changes test-access test-operations test-addons test-recipes test-earlier test-packages test-distributions test-states test-availability test-examples test-vm test-newcomer test-import test-faults ## run all of the tests above, and test-faults (15 hours)
 
 .PHONY: test-faults
 test-faults: needs-test-faults ## inject a kill, disconnect, power failure, full disk or lost lock between any two script commands, then apply again; updates docs/concepts/reliability.md (30 minutes)
