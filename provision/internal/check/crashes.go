@@ -95,6 +95,16 @@ const (
 	watchInterval = 3 * time.Second
 )
 
+// ignoredCrashes returns how many of the crashes at the first poll don't count toward gateCrashes.
+// Up to two can follow a new start within seconds. More are from before the wait, and their cause,
+// such as an outage of etcd, may be gone. Only the latest of those counts.
+func ignoredCrashes(crashes int) int {
+	if crashes <= 2 {
+		return 0
+	}
+	return crashes - 1
+}
+
 // watch polls processes while a step waits for them, to detect crash loops early.
 type watch struct {
 	checks    Cluster
@@ -138,14 +148,7 @@ func (w *watch) poll(ctx context.Context) error {
 		for _, p := range sortedProcesses(found) {
 			s := found[p]
 			if _, known := w.first[p]; !known {
-				// Normally, ignore no crashes: they probably all happened in this run, because
-				// writing a pod's manifest or starting a unit resets the crash count. If the count
-				// is already at the limit on the first poll, ignore all earlier crashes except the
-				// latest.
-				w.first[p] = 0
-				if s.crashes >= gateCrashes {
-					w.first[p] = s.crashes - 1
-				}
+				w.first[p] = ignoredCrashes(s.crashes)
 			}
 			if w.trouble == nil && s.identity == "" && s.trouble != "" {
 				w.trouble = &ProcessError{Process: p, Trouble: s.trouble, Log: s.log, hint: s.hint}

@@ -114,3 +114,17 @@ func TestCrashesBeforeVerification(t *testing.T) {
 		}
 	}
 }
+
+// An API server that crashed while etcd was down gets its pending restart, and may crash once more.
+func TestWaitAfterEarlierCrashes(t *testing.T) {
+	p := resource.Process{Host: "emei", Pod: "kube-apiserver"}
+	for earlier := range 2 * gateCrashes {
+		for restarts, fails := range map[int]bool{1: false, 2: false, gateCrashes: true} {
+			found := map[resource.Process]processStatus{p: {pod: "a", identity: "a 1", crashes: earlier + restarts, trouble: "running, but unstable"}}
+			err := crashLoop(found, AnyProcesses, func(resource.Process) int { return ignoredCrashes(earlier) + gateCrashes })
+			if (err != nil) != fails {
+				t.Errorf("%d restarts before the wait and %d during it: %v", earlier, restarts, err)
+			}
+		}
+	}
+}
