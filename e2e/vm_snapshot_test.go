@@ -18,20 +18,25 @@ func vmSnapshotPowerCut(t *testing.T, w *world) {
 done; true`
 		all = "cd /var/lib/etcd-backups && ls -d *"
 	)
-	// A larger database makes the snapshot last long enough to be interrupted.
-	// An emulated member can exceed etcd's own timeout for such a write.
-	for i := range 8 {
-		put := fmt.Sprintf("head -c 1000000 /dev/urandom | %s put /test/%d", etcdctl, i)
-		eventually(t, vmWait, "a large write", func() string {
-			if out, err := w.lab.SSH(t.Context(), host, put).CombinedOutput(); err != nil {
+	succeeds := func(host, command string) {
+		eventually(t, vmWait, "a large key on "+host, func() string {
+			if out, err := w.lab.SSH(t.Context(), host, command).CombinedOutput(); err != nil {
 				return fmt.Sprintf("%v: %s", err, out)
 			}
 			return ""
 		})
 	}
+	// A larger database makes the snapshot last long enough to be interrupted. The emulated member can
+	// exceed etcd's own timeout while it receives such a write, so wait until it has each one.
+	for i := range 8 {
+		succeeds(vmControlPlane, fmt.Sprintf("head -c 1000000 /dev/urandom | %s put /test/%d", etcdctl, i))
+		succeeds(host, etcdctl+" get --prefix --keys-only /test/")
+	}
 	w.ssh(t, host, backup+"first")
 	before := w.ssh(t, host, all)
-	w.cutPowerWhen(t, w.background(t, w.lab.SSH(t.Context(), host, backup+"second; sleep 3600")), host, "test -s /var/lib/etcd-backups/new.db.part")
+	// The poll can miss a snapshot, so take them until the power is cut, or until one fails.
+	snapshots := w.background(t, w.lab.SSH(t.Context(), host, "while "+backup+"second; do :; done"))
+	w.cutPowerWhen(t, snapshots, host, "test -s /var/lib/etcd-backups/new.db.part")
 	if got := w.ssh(t, host, whole); !strings.HasPrefix(got, before) {
 		t.Errorf("whole snapshots after the power cut:\n%s\nbefore it:\n%s", got, before)
 	}
