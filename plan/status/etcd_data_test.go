@@ -7,6 +7,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/plantest"
 	"github.com/kinstall/kinstall/plan/status"
 )
 
@@ -76,12 +77,7 @@ func TestRevertedMemberIsNoUnknownCause(t *testing.T) {
 func TestRevertedMajorityWithoutQuorum(t *testing.T) {
 	w := newWorld(t)
 	w.members.Quorum = false
-	for _, m := range w.members.Members[:2] {
-		w.put(m.Name, fact.KindFile, fact.StatePath, fact.File{Exists: true, MTime: time.Unix(1000, 0)})
-		o := w.observed.Hosts[m.Name]
-		o.Applied = time.Unix(2000, 0)
-		w.observed.Hosts[m.Name] = o
-	}
+	plantest.WentBack(w.observed, w.members.Members[0].Name, w.members.Members[1].Name)
 	hints := map[string]string{}
 	for _, f := range status.New(w.delta(), w.failed).Findings {
 		hints[f.Code] = f.Hint

@@ -6,7 +6,6 @@ import (
 	"crypto/x509/pkix"
 	"encoding/json"
 	"errors"
-	"flag"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,12 +18,11 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/plantest"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/plan/status"
 )
-
-var update = flag.Bool("update", false, "rewrite golden files")
 
 func unreachable(o *plan.Observation) {
 	*o = plan.Observation{Err: errors.New("master-1: connect to 192.168.10.11:22: no route to host")}
@@ -284,22 +282,7 @@ func TestDocsExampleMatchesOutput(t *testing.T) {
 
 func golden(t *testing.T, name string, got []byte) {
 	t.Helper()
-	path := filepath.Join("testdata", name)
-	if *update {
-		if err := os.MkdirAll("testdata", 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, got, 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if diff := cmp.Diff(string(want), string(got)); diff != "" {
-		t.Errorf("%s (-want +got):\n%s", path, diff)
-	}
+	plantest.Golden(t, filepath.Join("testdata", name), got)
 }
 
 func TestHintsQuoteTheInventory(t *testing.T) {
