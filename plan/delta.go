@@ -135,7 +135,10 @@ func (d *Delta) Applied() map[string]time.Time {
 	return reverted.Applied(d.current().View, d.Items, d.Health)
 }
 
-// RevertedMembers returns the hosts' values of Observation.RevertedCluster while the delta is being
+// ReplacesEtcdData reports whether the delta is that of a restore.
+func (d *Delta) ReplacesEtcdData() bool { return d.details.ReplacesData }
+
+// RevertedMembers returns the hosts' values of Observation.RevertedClusterID while the delta is being
 // applied. It returns nil unless the delta restores a reverted majority of etcd's members.
 func (d *Delta) RevertedMembers() map[string]uint64 {
 	if c := d.current(); c.ReplacesData && etcd.RevertedMajority(c.View) != nil {

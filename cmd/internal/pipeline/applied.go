@@ -21,7 +21,7 @@ func appliedPath(host string, o plan.Observation, suffix string) string {
 	return filepath.Join(cache, "kinstall", "applied", resource.SHA256([]byte(host + " " + o.HostKey + " " + o.Facts.Host.MachineID))[:32]+suffix)
 }
 
-// revertedSuffix names the file with plan.Observation.RevertedCluster.
+// revertedSuffix names the file with plan.Observation.RevertedClusterID.
 const revertedSuffix = ".reverted"
 
 func recallApplies(observed plan.Observed) {
@@ -31,7 +31,7 @@ func recallApplies(observed plan.Observed) {
 				o.Applied, _ = time.Parse(time.RFC3339, string(text))
 			}
 			if text, err := os.ReadFile(appliedPath(host, o, revertedSuffix)); err == nil {
-				o.RevertedCluster, _ = strconv.ParseUint(string(text), 16, 64)
+				o.RevertedClusterID, _ = strconv.ParseUint(string(text), 16, 64)
 			}
 			observations[host] = o
 		}
@@ -41,6 +41,12 @@ func recallApplies(observed plan.Observed) {
 func rememberReverted(observed plan.Observed, clusterIDs map[string]uint64) {
 	for host, id := range clusterIDs {
 		remember(appliedPath(host, observed.Hosts[host], revertedSuffix), strconv.FormatUint(id, 16))
+	}
+}
+
+func forgetReverted(observed plan.Observed) {
+	for host, o := range observed.Hosts {
+		_ = os.Remove(appliedPath(host, o, revertedSuffix))
 	}
 }
 

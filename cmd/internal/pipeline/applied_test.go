@@ -17,12 +17,17 @@ func TestRevertIsRememberedUntilSuccess(t *testing.T) {
 		return observed
 	}
 	rememberReverted(observe(), map[string]uint64{"a": math.MaxUint64})
-	if hosts := observe().Hosts; hosts["a"].RevertedCluster != math.MaxUint64 || hosts["b"].RevertedCluster != 0 {
+	if hosts := observe().Hosts; hosts["a"].RevertedClusterID != math.MaxUint64 || hosts["b"].RevertedClusterID != 0 {
 		t.Errorf("after a failed restore: %+v", hosts)
 	}
+	forgetReverted(observe())
+	if a := observe().Hosts["a"]; a.RevertedClusterID != 0 {
+		t.Errorf("after a successful restore: %+v", a)
+	}
+	rememberReverted(observe(), map[string]uint64{"a": 1})
 	at := time.Unix(2000, 0)
 	rememberApply(observe(), map[string]time.Time{"a": at})
-	if a := observe().Hosts["a"]; a.RevertedCluster != 0 || !a.Applied.Equal(at) {
-		t.Errorf("after a successful restore: %+v", a)
+	if a := observe().Hosts["a"]; a.RevertedClusterID != 0 || !a.Applied.Equal(at) {
+		t.Errorf("after an apply that changed the host: %+v", a)
 	}
 }

@@ -99,6 +99,9 @@ func (f *realFleet) Apply(ctx context.Context, d *plan.Delta, notify func(provis
 	report, err := executor.Apply(ctx, d)
 	if err == nil {
 		rememberApply(d.Observed, d.Applied())
+		if d.ReplacesEtcdData() {
+			forgetReverted(d.Observed)
+		}
 	}
 	return report, err
 }

@@ -53,17 +53,22 @@ func TestRevertedMajorityAfterFailedRestore(t *testing.T) {
 	c := plantest.NewEtcdCase(w, p) // the restore has rewritten the state files
 	for host, id := range restore.RevertedMembers() {
 		o := c.Hosts[host]
-		o.RevertedCluster = id
+		o.RevertedClusterID = id
 		c.Hosts[host] = o
 	}
 	plantest.ContainsInOrder(t, plantest.ProblemsText(c.Diff(p).EtcdDataProblems()), "can outvote master-2")
 
-	for _, host := range []string{"master-0", "master-1", "master-2"} { // a colleague finishes the restore
+	replaceData := func(host string) {
 		data, _ := c.Facts(host).EtcdData(layout.LogDirectory(inv))
 		data.ClusterID++
 		c.Facts(host).Put(fact.Key{Kind: fact.KindEtcdData, Name: layout.LogDirectory(inv)}, data)
 	}
-	if text := plantest.ProblemsText(c.Diff(p).EtcdDataProblems()); strings.Contains(text, "can outvote") {
+	replaceData("master-0")
+	plantest.ContainsInOrder(t, plantest.ProblemsText(c.Diff(p).EtcdDataProblems()), "master-1 and master-2", "Resume the restore")
+
+	replaceData("master-1") // a colleague finishes the restore
+	replaceData("master-2")
+	if text := plantest.ProblemsText(c.Diff(p).EtcdDataProblems()); strings.Contains(text, "do not replace") {
 		t.Errorf("the restored members still count as reverted: %s", text)
 	}
 }

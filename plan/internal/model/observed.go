@@ -24,10 +24,10 @@ type Observation struct {
 	// Applied is when this workstation last changed the host's state file, by the host's clock. It is
 	// zero if that is unknown.
 	Applied time.Time
-	// RevertedCluster is the etcd cluster ID that this member had when it was known to have gone back in
-	// time, and this workstation began a restore. It is zero if there was no such restore.
-	RevertedCluster uint64
-	Err             error // why the host could not be observed; the other fields are then empty
+	// RevertedClusterID is the cluster ID in the data of a reverted etcd member. It is zero unless
+	// this workstation has an unfinished restore of that data.
+	RevertedClusterID uint64
+	Err               error // why the host could not be observed; the other fields are then empty
 }
 
 // Observed is the observed state of all hosts and of the cluster's API.

@@ -22,7 +22,7 @@ func catchesUp(v model.View, u *upgrade.Upgrade) bool {
 	}) {
 		return false
 	}
-	if etcd.RevertedMajority(v) != nil || reverted.RestoreUnfinished(v) {
+	if _, unfinished := reverted.UnfinishedRestore(v); unfinished || etcd.RevertedMajority(v) != nil {
 		return true
 	}
 	others := v.Observed

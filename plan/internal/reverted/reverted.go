@@ -33,7 +33,7 @@ func Evidence(v model.View, host string) string {
 	if names := keys.Replaced(v, host); len(names) > 0 {
 		return "it is older than pki/, because it still has " + keyset.Describe(names[0]) + " from before a rotation"
 	}
-	if id := v.Observed.Hosts[host].RevertedCluster; id != 0 && id == clusterID(v, host) {
+	if id := v.Observed.Hosts[host].RevertedClusterID; id != 0 && id == clusterID(v, host) {
 		return "your restore has not yet replaced its old etcd data"
 	}
 	return lostApply(v.Observed.Hosts[host])
@@ -45,7 +45,7 @@ func clusterID(v model.View, host string) uint64 {
 	return data.ClusterID
 }
 
-// Members returns the values of model.Observation.RevertedCluster for a restore that begins now. A
+// Members returns the values of model.Observation.RevertedClusterID for a restore that begins now. A
 // restore overwrites the other evidence before it replaces the data, and may fail in between.
 func Members(v model.View) map[string]uint64 {
 	ids := map[string]uint64{}
@@ -57,15 +57,21 @@ func Members(v model.View) map[string]uint64 {
 	return ids
 }
 
-// RestoreUnfinished reports whether any member still has the data that the restore of a reverted
-// majority began to replace.
-func RestoreUnfinished(v model.View) bool {
+// UnfinishedRestore reports whether this workstation began to restore a reverted majority, and has
+// not succeeded yet. It also returns the members that still have their old data.
+func UnfinishedRestore(v model.View) (oldData []string, unfinished bool) {
+	ids := map[uint64]bool{}
 	for _, o := range v.Observed.Hosts {
-		if o.RevertedCluster != 0 && slices.ContainsFunc(v.Plan.HostNames, func(host string) bool { return clusterID(v, host) == o.RevertedCluster }) {
-			return true
+		if o.RevertedClusterID != 0 {
+			ids[o.RevertedClusterID] = true
 		}
 	}
-	return false
+	for _, h := range v.Plan.Inventory.With(inventory.RoleEtcd) {
+		if ids[clusterID(v, h.Name)] {
+			oldData = append(oldData, h.Name)
+		}
+	}
+	return oldData, len(ids) > 0
 }
 
 // lostApply describes the apply of this workstation that a host lacks, or returns "".
