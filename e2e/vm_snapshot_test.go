@@ -1,9 +1,13 @@
 package e2e
 
 import (
+	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kinstall/kinstall/plan/status"
 )
 
 // vmSnapshotPowerCut takes a snapshot on the virtual machine, and cuts the power during the next one.
@@ -40,9 +44,19 @@ done; true`
 	if got := w.ssh(t, host, whole); !strings.HasPrefix(got, before) {
 		t.Errorf("whole snapshots after the power cut:\n%s\nbefore it:\n%s", got, before)
 	}
-	eventually(t, vmWait, "a healthy cluster", func() string {
-		if r := w.run(t, "status", w.inventory); r.code != 0 {
+	eventually(t, 3*vmWait, "a healthy cluster", func() string {
+		r := w.run(t, "status", "-json", w.inventory)
+		var doc status.Document
+		if err := json.Unmarshal([]byte(r.stdout), &doc); err != nil {
 			return r.String()
+		}
+		for _, f := range doc.Findings {
+			// The emulated disk is too slow for etcd, and status reports each stall for 15 minutes.
+			emulated := f.Code == "etcd-disk-slow" && slices.Equal(f.Hosts, []string{host})
+			if f.Severity != status.Warning && !emulated {
+				t.Log(f.Text)
+				return r.String()
+			}
 		}
 		return ""
 	})
