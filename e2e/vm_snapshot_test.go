@@ -3,12 +3,15 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/kinstall/kinstall/plan/status"
 )
+
+var timedOut = regexp.MustCompile(`timed out|deadline exceeded|leader changed`)
 
 // vmSnapshotPowerCut takes a snapshot on the virtual machine, and cuts the power during the next one.
 func vmSnapshotPowerCut(t *testing.T, w *world) {
@@ -22,24 +25,35 @@ func vmSnapshotPowerCut(t *testing.T, w *world) {
 done; true`
 		all = "cd /var/lib/etcd-backups && ls -d *"
 	)
-	succeeds := func(host, command string) {
-		eventually(t, vmWait, "a large key on "+host, func() string {
-			if out, err := w.lab.SSH(t.Context(), host, command).CombinedOutput(); err != nil {
-				return fmt.Sprintf("%v: %s", err, out)
+	// Any request to the emulated member can time out.
+	succeeds := func(host, command string) (output string) {
+		eventually(t, vmWait, command, func() string {
+			var stderr strings.Builder
+			ssh := w.lab.SSH(t.Context(), host, command)
+			ssh.Stderr = &stderr
+			out, err := ssh.Output()
+			if output = string(out); err != nil {
+				// Other errors must fail the test, because a second attempt could hide them.
+				if !timedOut.MatchString(stderr.String()) {
+					t.Fatalf("%s: %s: %v\n%s", host, command, err, &stderr)
+				}
+				return stderr.String()
 			}
 			return ""
 		})
+		return output
 	}
-	// A larger database makes the snapshot last long enough to be interrupted. The emulated member can
-	// exceed etcd's own timeout while it receives such a write, so wait until it has each one.
+	// Leave the emulated CPUs to etcd. These services start again after the power cut.
+	w.ssh(t, host, "systemctl stop keepalived haproxy kubelet")
+	// A larger database makes the snapshot last long enough to be interrupted.
 	for i := range 8 {
 		succeeds(vmControlPlane, fmt.Sprintf("head -c 1000000 /dev/urandom | %s put /test/%d", etcdctl, i))
-		succeeds(host, etcdctl+" get --prefix --keys-only /test/")
+		succeeds(host, etcdctl+" get --prefix --keys-only /test/") // waits until the member has the key
 	}
-	w.ssh(t, host, backup+"first")
+	succeeds(host, backup+"first")
 	before := w.ssh(t, host, all)
-	// The poll can miss a snapshot, so take them until the power is cut, or until one fails.
-	snapshots := w.background(t, w.lab.SSH(t.Context(), host, "while "+backup+"second; do :; done"))
+	// A snapshot can time out, or end between two polls.
+	snapshots := w.background(t, w.lab.SSH(t.Context(), host, "for _ in 1 2 3 4 5; do "+backup+"second; done"))
 	w.cutPowerWhen(t, snapshots, host, "test -s /var/lib/etcd-backups/new.db.part")
 	if got := w.ssh(t, host, whole); !strings.HasPrefix(got, before) {
 		t.Errorf("whole snapshots after the power cut:\n%s\nbefore it:\n%s", got, before)
@@ -61,11 +75,11 @@ done; true`
 		return ""
 	})
 	w.apply(t)
-	w.ssh(t, host, backup+"third")
+	succeeds(host, backup+"third")
 	if got, files := w.ssh(t, host, whole), w.ssh(t, host, all); got != files || len(got) <= len(before) {
 		t.Errorf("after the next snapshot, the directory has\n%s\nof which these are whole snapshots:\n%s", files, got)
 	}
-	if keys := strings.Fields(w.ssh(t, host, etcdctl+" get --prefix --keys-only /test/")); len(keys) != 8 {
+	if keys := strings.Fields(succeeds(host, etcdctl+" get --prefix --keys-only /test/")); len(keys) != 8 {
 		t.Errorf("etcd has the keys %v", keys)
 	}
 	w.settles(t, vmWait, "after the power cut")
