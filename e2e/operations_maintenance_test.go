@@ -59,12 +59,18 @@ func TestOperationsMaintenance(t *testing.T) {
 			w.upload(t, "hengshan", "/root/disk.tar", w.archiveOfWorker(t, "huashan"))
 			w.ssh(t, "hengshan", "tar -C / -xf /root/disk.tar && systemctl daemon-reload && systemctl start containerd kubelet")
 			id := w.ssh(t, "hengshan", "cat /etc/machine-id")
+			if r := w.kubectl(t, "--request-timeout=0", "wait", "node/huashan", "--timeout=2m", "--for=jsonpath={.status.nodeInfo.machineID}="+id); r.code != 0 {
+				t.Fatalf("%s\n%s", r, w.ssh(t, "hengshan", "journalctl -n 40 -u kubelet -u containerd"))
+			}
+			// Both kubelets report every 10 seconds, so the original may overwrite each report of the copy at once.
+			w.ssh(t, "huashan", "systemctl kill --kill-who=main -s STOP kubelet")
 			eventually(t, 2*time.Minute, "status names the copy", func() string {
 				if r := w.run(t, "status", w.inventory); r.code != 1 || !strings.Contains(statusOneLine(r), "two machines act as this node: its status comes from the machine ID "+id) {
 					return r.String()
 				}
 				return ""
 			})
+			w.ssh(t, "huashan", "systemctl kill --kill-who=main -s CONT kubelet")
 			s.add(t, "hengshan")
 			if r := w.run(t, "plan", w.inventory); r.code == 0 || !strings.Contains(oneLine(r.stdout+r.stderr), "leave huashan as it is") {
 				t.Errorf("with the copy as a host: %s", r)
