@@ -57,20 +57,17 @@ func TestOperationsMaintenance(t *testing.T) {
 		}},
 		{"a copy of a worker is reported", func(t *testing.T) {
 			w.upload(t, "hengshan", "/root/disk.tar", w.archiveOfWorker(t, "huashan"))
-			w.ssh(t, "hengshan", "tar -C / -xf /root/disk.tar && systemctl daemon-reload && systemctl start containerd kubelet")
+			w.ssh(t, "hengshan", "tar -C / -xf /root/disk.tar && systemctl daemon-reload && systemctl restart systemd-sysctl && systemctl start containerd kubelet")
 			id := w.ssh(t, "hengshan", "cat /etc/machine-id")
 			if r := w.kubectl(t, "--request-timeout=0", "wait", "node/huashan", "--timeout=2m", "--for=jsonpath={.status.nodeInfo.machineID}="+id); r.code != 0 {
-				t.Fatalf("%s\n%s", r, w.ssh(t, "hengshan", "journalctl -n 40 -u kubelet -u containerd"))
+				t.Fatalf("%s\n%s", r, w.ssh(t, "hengshan", "journalctl -u kubelet -u containerd | grep -iE 'error|fail' | tail -n 20"))
 			}
-			// Both kubelets report every 10 seconds, so the original may overwrite each report of the copy at once.
-			w.ssh(t, "huashan", "systemctl kill --kill-who=main -s STOP kubelet")
 			eventually(t, 2*time.Minute, "status names the copy", func() string {
 				if r := w.run(t, "status", w.inventory); r.code != 1 || !strings.Contains(statusOneLine(r), "two machines act as this node: its status comes from the machine ID "+id) {
 					return r.String()
 				}
 				return ""
 			})
-			w.ssh(t, "huashan", "systemctl kill --kill-who=main -s CONT kubelet")
 			s.add(t, "hengshan")
 			if r := w.run(t, "plan", w.inventory); r.code == 0 || !strings.Contains(oneLine(r.stdout+r.stderr), "leave huashan as it is") {
 				t.Errorf("with the copy as a host: %s", r)
@@ -88,7 +85,7 @@ func TestOperationsMaintenance(t *testing.T) {
 func (w *world) archiveOfWorker(t *testing.T, machine string) []byte {
 	t.Helper()
 	archive, err := w.lab.SSH(t.Context(), machine, `cd / && tar -c --exclude=var/lib/kubelet/pods usr/local opt/cni var/lib/kubelet var/lib/kinstall/state.json \
-		etc/hosts etc/kubernetes etc/containerd etc/cni etc/systemd/system/kubelet.service etc/systemd/system/containerd.service`).Output()
+		etc/hosts etc/sysctl.d etc/kubernetes etc/containerd etc/cni etc/systemd/system/kubelet.service etc/systemd/system/containerd.service`).Output()
 	if err != nil {
 		t.Fatalf("%s: %v", machine, err)
 	}
