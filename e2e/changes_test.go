@@ -139,35 +139,26 @@ func holds(t *testing.T, w *world, b *background, limit time.Duration, machines 
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
-	found, failed := make(chan string, len(machines)), make(chan error, len(machines))
+	found := make(chan string, len(machines))
 	for _, machine := range machines {
 		go func() {
 			// The loop ends when the SSH connection closes its standard input. Otherwise the loop
 			// would keep polling after this function returns.
 			ssh := w.lab.SSH(ctx, machine, "until { "+command+"; } </dev/null; do read -r -t 0.05; [ $? -gt 128 ] || exit 1; done")
-			if _, err := ssh.StdinPipe(); err != nil {
-				failed <- err
-			} else if out, err := ssh.CombinedOutput(); err == nil {
+			if _, err := ssh.StdinPipe(); err == nil && ssh.Run() == nil {
 				found <- machine
-			} else if ctx.Err() == nil {
-				failed <- fmt.Errorf("%s: %w: %s", machine, err, out)
 			}
 		}()
 	}
-	for range machines {
-		select {
-		case machine := <-found:
-			return machine
-		case err := <-failed:
-			t.Log(err)
-		case err := <-b.ended:
-			b.ended <- err
-			t.Fatalf("it ended before %s: %v\n%s%s", command, err, b.stdout.String(), b.stderr.String())
-		case <-ctx.Done():
-			t.Fatalf("not within %s: %s", limit, command)
-		}
+	select {
+	case machine := <-found:
+		return machine
+	case err := <-b.ended:
+		b.ended <- err
+		t.Fatalf("it ended before %s: %v\n%s%s", command, err, b.stdout.String(), b.stderr.String())
+	case <-ctx.Done():
+		t.Fatalf("not within %s: %s", limit, command)
 	}
-	t.Fatalf("lost every connection while waiting for: %s", command)
 	return ""
 }
 
