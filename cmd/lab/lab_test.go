@@ -189,6 +189,8 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"up", "/no/such/file"}, "does not exist"},
 		{[]string{"down", "all"}, "down: takes no arguments"},
 		{[]string{"-name", "No_Such", "status"}, `lab name "No_Such"`},
+		{[]string{"fault", "emei"}, "fault: want NAME and HOST, got 1 arguments"},
+		{[]string{"fault", "flu", "emei"}, `no fault "flu"; the faults are isolated-etcd, `},
 		{[]string{"cut"}, "cut: want one HOST, got 0 arguments"},
 		{[]string{"stop", "a", "b"}, "stop: want one HOST, got 2 arguments"},
 		{[]string{"exec"}, "exec: no command given"},

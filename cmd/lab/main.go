@@ -50,6 +50,7 @@ Debian host, it installs its own dependencies.
    lab exec -- kinstall apply inventories/lab.hcl
    lab ssh shaolin systemctl --failed
    lab cut wudang                  disconnect it; "lab heal wudang" reconnects it
+   lab fault hung-disk wudang      stage a fault; "lab heal wudang" ends it
    lab stop emei                   power it off; "lab start emei" boots it
    lab down                        remove the lab
 
@@ -63,8 +64,9 @@ To run several labs at once, give each a different -name.`,
 			componentsCommand(), upCommand(), downCommand(), statusCommand(),
 			execCommand(), sshCommand(), kubectlCommand(),
 			machineCommand("cut", "disconnect a machine from the network", "The machine's eth0 loses its carrier. The machine stays disconnected, even\nafter a reboot, until you run lab heal or lab up.", (*lab.Lab).Cut),
-			machineCommand("heal", "reconnect a machine to the network", "", (*lab.Lab).Heal),
-			machineCommand("stop", "power off a machine", "Kills all processes immediately, without a clean shutdown. The disk is kept.", (*lab.Lab).Stop),
+			faultCommand(),
+			machineCommand("heal", "end a machine's fault, and reconnect it to the network", "", (*lab.Lab).Heal),
+			machineCommand("stop", "power off a machine", "Disconnects the machine, and kills all its processes. The disk is kept.", (*lab.Lab).Stop),
 			machineCommand("start", "boot a stopped machine", "The machine boots from its existing disk. Waits until sshd responds.", (*lab.Lab).Start),
 			machineCommand("reboot", "reboot a machine cleanly", "Waits until sshd responds.", (*lab.Lab).Reboot),
 		},

@@ -59,6 +59,7 @@ type machineStatus struct {
 	Release       string    `json:"release"`
 	UptimeSeconds int64     `json:"uptime_seconds"`
 	ConsoleLog    string    `json:"console_log"`
+	Fault         string    `json:"fault,omitempty"`
 }
 
 func printJSON(w io.Writer, l *lab.Lab, holder lab.Owner, machines []lab.Status) error {
@@ -71,7 +72,7 @@ func printJSON(w io.Writer, l *lab.Lab, holder lab.Owner, machines []lab.Status)
 	}
 	for _, m := range machines {
 		doc.Machines = append(doc.Machines, machineStatus{
-			m.Name, m.Address.String(), m.State, m.Release, int64(m.Uptime / time.Second), m.Console,
+			m.Name, m.Address.String(), m.State, m.Release, int64(m.Uptime / time.Second), m.Console, m.Fault,
 		})
 	}
 	enc := json.NewEncoder(w)
@@ -94,7 +95,11 @@ func printTable(w io.Writer, name string, holder lab.Owner, machines []lab.Statu
 		if m.State != lab.Stopped {
 			uptime = m.Uptime.Truncate(time.Second).String()
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", m.Name, m.Address, m.Release, m.State, uptime)
+		state := string(m.State)
+		if m.Fault != "" {
+			state += " (" + m.Fault + ")"
+		}
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", m.Name, m.Address, m.Release, state, uptime)
 	}
 	return t.Flush()
 }

@@ -5,7 +5,7 @@
 #   install.sh NAME...            install what is missing; report what can't be installed
 #   install.sh -missing NAME...   only print the names of the missing programs
 #
-# NAME is a make target, a program, or one of the lab's sets: lab, vm and arm64.
+# NAME is a make target, a program, or one of the lab's sets: lab, fault, vm and arm64.
 # A program that stays missing is an error if KINSTALL_E2E is "required".
 set -u
 
@@ -35,7 +35,7 @@ curl                | curl                | unit e2e                | tests of d
 wget                | wget                | unit                    | tests of downloads
 git                 | git                 | unit e2e test-fuzz      | tests that read the checkout
 iptables            | iptables            | unit e2e                | TestCluster, tests of firewall rules
-nft                 | nftables            | unit                    | tests of firewall rules
+nft                 | nftables            | unit e2e fault          | lab faults, tests of firewall rules
 ovs-vswitchd        | openvswitch-switch  | unit                    | tests of firewall rules
 ufw                 | ufw                 | unit                    | tests of firewall rules
 ping                | iputils-ping        | unit                    | tests of firewall rules
@@ -46,6 +46,8 @@ busybox             | busybox             | unit                    | tests of s
 dot                 | graphviz            | unit                    | the test of the graph output
 fish                | fish                | unit                    | tests of shell completion
 zsh                 | zsh                 | unit                    | tests of shell completion
+haproxy             | haproxy             | unit                    | TestFailover*
+socat               | socat               | unit                    | TestFailover*
 groff               | groff-base          | unit                    | the test of the manual page
 promtool            | promtool prometheus | unit                    | the test of the alert rules
 shellcheck          | shellcheck          | lint test test-short    | the check of shell scripts
@@ -56,7 +58,7 @@ vagrant             | vagrant             | test test-vm            | TestVagran
 -                   | qemu-utils          | test-vm                 | TestVMVagrant
 -                   | vagrant-libvirt     | test-vm                 | TestVMVagrant
 docker-registry     | docker-registry     | test-access             | TestRegistryLogins
-strace              | strace              | test-states             | TestStateDiagnoses
+strace              | strace              | e2e fault               | lab faults, TestStateDiagnoses
 gcc                 | gcc                 | cgo                     | tests of flannel and of the NVIDIA runtime
 -                   | libc6-dev           | cgo                     | tests of flannel and of the NVIDIA runtime
 micromamba          | micromamba          | test-addons test-recipes | TestAddons, TestReadyAddons, TestRecipe*

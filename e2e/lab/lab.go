@@ -261,7 +261,7 @@ func (l *Lab) updateNetwork(ctx context.Context, machines []Machine) ([]subnet, 
 // ensureRunning boots or reconnects an existing machine, and waits for its sshd.
 func (l *Lab) ensureRunning(ctx context.Context, m Machine, subnets []subnet, modules string) error {
 	if p, err := readProcess(filepath.Join(l.machineDir(m.Name), "pid")); err == nil && p.alive() {
-		if l.isCut(m.Name) {
+		if l.isCut(m.Name) || l.faultOf(m.Name) != "" {
 			if err := l.heal(ctx, m.Name); err != nil {
 				return err
 			}

@@ -93,13 +93,35 @@ func TestLab(t *testing.T) {
 	must(t, l.Heal(ctx, "huashan"))
 	checkSSH(t, l, "emei", ping, "reached")
 
+	// A fault lasts until Heal. A fault that can't be staged leaves nothing behind.
+	if err := l.Inject(ctx, "hung-disk", "huashan"); err == nil || !strings.Contains(err.Error(), "etcd is not running") {
+		t.Errorf("a fault of etcd on a machine without etcd: %v", err)
+	}
+	for _, fault := range []string{"silent-machine", "flapping-link"} {
+		must(t, l.Inject(ctx, fault, "huashan"))
+		checkSSH(t, l, "emei", ping, "lost")
+		if l.Inject(ctx, "slow-cpu", "huashan") == nil {
+			t.Error("a machine got a second fault")
+		}
+		must(t, l.Heal(ctx, "huashan"))
+		checkSSH(t, l, "emei", ping, "reached")
+	}
+
 	// Packages install without a network.
 	checkSSH(t, l, "emei", "apt-get -qq install -y nginx libnginx-mod-stream >/dev/null 2>&1; systemctl is-active nginx", "active")
 
 	// A power cut resets the network state and keeps the disk.
 	remote(t, l, "emei", "echo kept >/root/disk; echo kept >/var/lib/disk; ip route add 10.9.0.0/24 via 10.27.52.254; sysctl -qw net.ipv4.ip_forward=1; mkdir -p /sys/fs/cgroup/*/pods; setsid sleep 1000 >/dev/null 2>&1 </dev/null & ")
 	id := remote(t, l, "emei", "cat /etc/machine-id")
+	conn, err := l.DialContext(ctx, "tcp", "10.27.52.72:80")
+	must(t, err)
+	defer conn.Close()
+	must(t, l.Inject(ctx, "frozen-machine", "emei")) // the power cut must end the fault
 	must(t, l.Stop(ctx, "emei"))
+	must(t, conn.SetReadDeadline(time.Now().Add(100*time.Millisecond)))
+	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("a machine without power closed its connection: %v", err)
+	}
 	checkStates(t, l, Stopped, Running)
 	if left := matching(t, leftovers(t, l), "emei"); len(left) > 0 {
 		t.Errorf("of a machine without power there is left: %v", left)

@@ -393,6 +393,7 @@ func (l *Lab) readBanner(ctx context.Context, host netip.Addr) error {
 // shutDown asks a machine to shut down. It returns when the machine has stopped, after
 // shutdownTimeout, or when ctx is canceled.
 func (l *Lab) shutDown(ctx context.Context, machine string) {
+	_ = l.endFault(ctx, machine) // a frozen machine can't shut down; cutPower reports an error
 	p, err := readProcess(filepath.Join(l.machineDir(machine), "pid"))
 	if err != nil || p.signal(syscall.SIGTERM) != nil {
 		return
@@ -435,10 +436,15 @@ func (l *Lab) cutPower(ctx context.Context, machine string) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := killCgroups(ctx, state.Cgroups); err != nil {
+	// Unplug first. The kernel closes the connections of a killed process, but a machine without
+	// power sends no FIN or RST.
+	if err := l.unplug(ctx, machine); err != nil {
 		return err
 	}
-	if err := l.unplug(ctx, machine); err != nil {
+	if err := l.endFault(ctx, machine); err != nil {
+		return err
+	}
+	if err := killCgroups(ctx, state.Cgroups); err != nil {
 		return err
 	}
 	if err := removeCgroups(ctx, state.Cgroups); err != nil {

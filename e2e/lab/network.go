@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -152,14 +153,39 @@ func (l *Lab) removeLink(ctx context.Context, name string) error {
 // DialContext connects to address ("IP:PORT", no host names) from the lab's network namespace. It
 // is for tests that connect to a machine directly.
 func (l *Lab) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	return l.dial(ctx, new(net.Dialer), namespacePath(l.namespace()), network, address)
+}
+
+// DialerOf returns a function like DialContext that connects from the network namespace of a
+// program in a container machine, such as a pod's. It works until that process exits, and has
+// client-go's timeout and keepalive interval.
+func (l *Lab) DialerOf(machine, program string) (func(ctx context.Context, network, address string) (net.Conn, error), error) {
+	state, err := l.find(machine)
+	if err != nil {
+		return nil, err
+	}
+	p, err := state.process(program)
+	if err != nil {
+		return nil, err
+	}
+	dialer := &net.Dialer{Timeout: 30 * time.Second, KeepAlive: 30 * time.Second}
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		if !p.alive() {
+			return nil, fmt.Errorf("dial %s: %s on %s has exited", address, program, machine)
+		}
+		return l.dial(ctx, dialer, fmt.Sprintf("/proc/%d/ns/net", p.PID), network, address)
+	}, nil
+}
+
+func (l *Lab) dial(ctx context.Context, dialer *net.Dialer, namespaceFile, network, address string) (net.Conn, error) {
 	// Reject host names, because Go would resolve them in another thread, outside the lab's network
 	// namespace.
 	if _, err := netip.ParseAddrPort(address); err != nil {
 		return nil, fmt.Errorf("dial %s in lab %s: %w", address, l.name, err)
 	}
 	var conn net.Conn
-	err := inNamespace(l.namespace(), func() (err error) {
-		conn, err = new(net.Dialer).DialContext(ctx, network, address)
+	err := inNamespaceFile(namespaceFile, func() (err error) {
+		conn, err = dialer.DialContext(ctx, network, address)
 		return err
 	})
 	return conn, err
@@ -194,12 +220,14 @@ func (l *Lab) ListenPacket(network, address string) (net.PacketConn, error) {
 
 // inNamespace runs f in a thread inside the named network namespace. Goroutines that f starts run
 // outside the namespace.
-func inNamespace(name string, f func() error) error {
+func inNamespace(name string, f func() error) error { return inNamespaceFile(namespacePath(name), f) }
+
+func inNamespaceFile(name string, f func() error) error {
 	result := make(chan error)
 	go func() {
 		runtime.LockOSThread() // never unlocked, so that Go discards the thread
 		result <- func() error {
-			fd, err := unix.Open(namespacePath(name), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+			fd, err := unix.Open(name, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 			if err != nil {
 				return fmt.Errorf("network namespace %s: %w", name, err)
 			}

@@ -83,12 +83,15 @@ func (l *Lab) Cut(ctx context.Context, machine string) error {
 	})
 }
 
-// Heal reconnects the machine to the network.
+// Heal ends the machine's fault, and reconnects the machine to the network.
 func (l *Lab) Heal(ctx context.Context, machine string) error {
 	return l.change(ctx, "heal", machine, func(machineState) error { return l.heal(ctx, machine) })
 }
 
 func (l *Lab) heal(ctx context.Context, machine string) error {
+	if err := l.endFault(ctx, machine); err != nil {
+		return err
+	}
 	if err := os.Remove(l.cutMark(machine)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -98,7 +101,8 @@ func (l *Lab) heal(ctx context.Context, machine string) error {
 	return l.setCable(ctx, machine, true)
 }
 
-// Stop powers off the machine: all its processes are killed immediately. The disk is kept.
+// Stop powers off the machine: all its processes are killed immediately, and its peers get no FIN or
+// RST. The disk is kept.
 func (l *Lab) Stop(ctx context.Context, machine string) error {
 	return l.change(ctx, "stop", machine, func(machineState) error { return l.cutPower(ctx, machine) })
 }
@@ -162,6 +166,7 @@ type Status struct {
 	State   State
 	Uptime  time.Duration // since the latest boot, including a container's reboot from inside; 0 when stopped
 	Console string        // path of the console log
+	Fault   string        // the name of its current fault, or empty
 }
 
 // Status lists the lab's machines, sorted by name. It takes no lock, so it works while another
@@ -185,7 +190,7 @@ func (l *Lab) Status() ([]Status, error) {
 		}
 		s := Status{Machine: state.machine(), State: Stopped, Console: filepath.Join(l.machineDir(name), "console.log")}
 		if l.running(name) {
-			s.State = Running
+			s.State, s.Fault = Running, l.faultOf(name)
 			if l.isCut(name) {
 				s.State = Cut
 			}
