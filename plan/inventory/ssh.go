@@ -31,7 +31,7 @@ type SSH struct {
 
 // Defaulted marks the SSH settings that the inventory does not set. For these settings, kinstall
 // uses the values from the user's SSH configuration when it connects.
-type Defaulted struct{ User, Port, KeyFiles, KnownHosts, Become, Bastion, Agent bool }
+type Defaulted struct{ User, Port, KeyFiles, KnownHosts, Become, Bastion, Agent, Timeout bool }
 
 // Bastion is the `bastion` block inside `ssh`: a jump host. Its host key is verified too.
 type Bastion struct {
@@ -181,6 +181,7 @@ func (d *decoder) completeSSH(common *SSH, hosts []*hostDecl) {
 func (d *decoder) finishSSH(b *schema.Block, ssh *SSH) {
 	ssh.Defaulted.User, ssh.Defaulted.Port, ssh.Defaulted.Become = !d.IsSet(&ssh.User), !d.IsSet(&ssh.Port), !d.IsSet(&ssh.Become)
 	ssh.Defaulted.KeyFiles, ssh.Defaulted.KnownHosts = !d.IsSet(&ssh.KeyFiles), !d.IsSet(&ssh.KnownHosts)
+	ssh.Defaulted.Timeout = !d.IsSet(&ssh.Timeout)
 	d.Defaults(b, ssh)
 	if ssh.Defaulted.Agent = !d.IsSet(&ssh.Agent); ssh.Defaulted.Agent {
 		ssh.Agent = len(ssh.KeyFiles) == 0

@@ -45,6 +45,8 @@ func targetBy(config *ssh.Config, host inventory.Host) ssh.Target {
 		Fingerprint: said.Fingerprint,
 		Become:      said.Become,
 		Timeout:     said.Timeout,
+
+		DefaultTimeout: said.Defaulted.Timeout,
 	}
 	// By default, a key file excludes the agent's other keys, but the agent may hold that key.
 	if said.Defaulted.Agent && !said.Agent {

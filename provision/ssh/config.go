@@ -140,6 +140,7 @@ func (c *Config) complete(t Target, open Open, aliases []string) (Target, []Jump
 	s, complete := c.lookup(q, t.Address, open.Wildcard, aliases)
 	t.Untaken, t.Certificates, t.LoginOptions = s.Untaken, s.Certificates, s.LoginOptions
 	t.User, t.Port = cmp.Or(s.User, t.User), cmp.Or(s.Port, t.Port)
+	t.DefaultTimeout = t.DefaultTimeout && s.Timeout == 0
 	if s.Timeout > t.timeout() {
 		t.Timeout = s.Timeout
 	}

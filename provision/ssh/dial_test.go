@@ -409,6 +409,17 @@ func TestDialFailures(t *testing.T) {
 	})
 }
 
+// A login to the bastion does not show that the network behind it is fast.
+func TestTCPTimeoutIgnoresTheBastion(t *testing.T) {
+	bastion, target := sshtest.New(t, sshtest.Options{}).Target("bastion"), sshtest.New(t, sshtest.Options{}).Target("emei")
+	target.Bastion, target.DefaultTimeout = &bastion, true
+	c, err := newDialer(t, ssh.Options{TCPTimeout: time.Nanosecond}).Dial(t.Context(), target)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Close()
+}
+
 func TestBastion(t *testing.T) {
 	outer, inner := sshtest.New(t, sshtest.Options{}), sshtest.New(t, sshtest.Options{})
 	var hosts []*sshtest.Server

@@ -59,6 +59,9 @@ type Options struct {
 	// KeepAlive is the interval between keepalive requests, 15 s by default. The connection counts
 	// as lost after three intervals without data.
 	KeepAlive time.Duration
+	// TCPTimeout, if set, ends a TCP handshake early if a login to another host has succeeded by then.
+	// It does not limit a DNS lookup or a login, which can be slow on a healthy host.
+	TCPTimeout time.Duration
 	// AgentSocket is the SSH agent's socket; the environment's SSH_AUTH_SOCK by
 	// default.
 	AgentSocket string
@@ -76,6 +79,7 @@ type Dialer struct {
 	becoming sync.Map // caches whether sudo requires a password; see become.known
 
 	connections, execs atomic.Int64
+	hostLogins         atomic.Int64 // connections without those to bastions
 
 	ctx    context.Context // canceled by Close; used to dial bastions
 	cancel context.CancelFunc
@@ -135,6 +139,14 @@ func (d *Dialer) Close() error {
 //
 // The error is a *HostKeyError, *AuthError or *ConnError, or describes invalid settings in t.
 func (d *Dialer) Dial(ctx context.Context, t Target) (*Client, error) {
+	client, err := d.dialHostOrBastion(ctx, t)
+	if err == nil {
+		d.hostLogins.Add(1)
+	}
+	return client, err
+}
+
+func (d *Dialer) dialHostOrBastion(ctx context.Context, t Target) (*Client, error) {
 	client, err := d.dialThrough(ctx, t)
 	if err != nil && len(t.Untaken) > 0 && ctx.Err() == nil {
 		err = &unsupportedConfigError{err, t.Untaken}
@@ -238,7 +250,7 @@ func (d *Dialer) bastion(ctx context.Context, t Target) (*Client, error) {
 		go func() {
 			defer close(b.ready)
 			b.err = panics.Recover(func() (err error) {
-				b.client, err = d.Dial(d.ctx, t)
+				b.client, err = d.dialHostOrBastion(d.ctx, t)
 				return err
 			})
 			if b.err != nil {
@@ -335,11 +347,13 @@ func (d *Dialer) handshake(ctx context.Context, t *Target, via *Client, keys *lo
 	var raw net.Conn
 	switch {
 	case via != nil:
-		raw, err = via.DialContext(attempt, "tcp", t.hostPort())
+		raw, err = d.limitTCP(attempt, t, func(ctx context.Context, t *Target) (net.Conn, error) {
+			return via.DialContext(ctx, "tcp", t.hostPort())
+		})
 	case t.ProxyCommand != "":
 		raw, err = dialProxy(attempt, t)
 	default:
-		raw, err = dialTCP(attempt, t)
+		raw, err = d.limitTCP(attempt, t, dialTCP)
 	}
 	if err != nil {
 		return nil, fail(dialError(t, op, err), "TCP")
@@ -422,6 +436,25 @@ func (d *Dialer) handshake(ctx context.Context, t *Target, via *Client, keys *lo
 // fingerprint returns the fingerprint of a host key, or of the key in a host certificate.
 func fingerprint(key gossh.PublicKey) string {
 	return gossh.FingerprintSHA256(plainKey(key))
+}
+
+// limitTCP applies Options.TCPTimeout to a dial.
+func (d *Dialer) limitTCP(ctx context.Context, t *Target, dial func(context.Context, *Target) (net.Conn, error)) (net.Conn, error) {
+	if d.opts.TCPTimeout == 0 || !t.DefaultTimeout || net.ParseIP(t.Address) == nil {
+		return dial(ctx, t)
+	}
+	limited, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer time.AfterFunc(d.opts.TCPTimeout, func() {
+		if d.hostLogins.Load() > 0 {
+			cancel()
+		}
+	}).Stop()
+	conn, err := dial(limited, t)
+	if err != nil && limited.Err() != nil && ctx.Err() == nil {
+		err = fmt.Errorf("TCP: no answer within %s", d.opts.TCPTimeout)
+	}
+	return conn, err
 }
 
 // dialTCP connects directly to a target, from its source address if it has one.

@@ -61,6 +61,8 @@ type Target struct {
 	ProxyCommand string
 	// Timeout limits one attempt to connect and authenticate. The default is 15 s.
 	Timeout time.Duration
+	// DefaultTimeout is true if the user has not chosen Timeout. Options.TCPTimeout then applies.
+	DefaultTimeout bool
 	// Untaken lists the lines of the user's SSH configuration that kinstall does not use. If
 	// the connection fails, the error's hint names these lines as a possible cause.
 	Untaken []string
