@@ -131,6 +131,9 @@ const KubeletUnit = layout.KubeletUnit
 // DNSPods selects the pods of the cluster DNS in a fact.KindPods query.
 const DNSPods = component.DNSPods
 
+// DNSDaemonSet identifies the DaemonSet that runs a CoreDNS pod on each node.
+var DNSDaemonSet = component.DNSDaemonSet
+
 // CodeNetworkUnchecked is the code of the risk that an apply does not check the pod network.
 const CodeNetworkUnchecked = podnetwork.CodeUnchecked
 

@@ -99,9 +99,15 @@ func (d *Delta) NodeChecks() []*inventory.NodeCheck { return d.current().NodeChe
 // Protection returns the limits that keep the run to the effects in Workloads.
 func (d *Delta) Protection() Protection { return d.current().Protection() }
 
-// InterruptedLeases returns the names of the leader election Leases that can't be renewed while
-// this delta makes the API unavailable.
+// InterruptedLeases returns the names of the leader election Leases that may expire while this
+// delta makes an API server unavailable.
 func (d *Delta) InterruptedLeases() []string { return d.current().InterruptedLeases() }
+
+// InterruptedControllers returns the healthy controller managers and schedulers that may exit while
+// this delta makes an API server unavailable.
+func (d *Delta) InterruptedControllers() []resource.Process {
+	return d.current().InterruptedControllers()
+}
 
 // Blocked reports whether unreachable hosts prevent the delta from being applied.
 func (d *Delta) Blocked() bool { return len(d.Unreachable) > 0 && !d.Plan.scope.SkipsUnreachable }

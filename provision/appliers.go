@@ -157,7 +157,7 @@ func (e *Executor) connect(delta *plan.Delta) {
 		resource.KindFile:               remove(hostapply.RemoveFiles),
 		resource.KindAuthorityFile:      remove(hostapply.RemoveFiles),
 		resource.KindCertificate:        remove(hostapply.RemoveFiles),
-		resource.KindStaticPod:          remove(hostapply.RemoveFiles),
+		resource.KindStaticPod:          remove(daemon.RemoveStaticPod),
 		resource.KindRotatedCertificate: remove(daemon.RemoveRotatedCertificate),
 		resource.KindArtifact:           remove(hostapply.RemoveFiles),
 		resource.KindEncryptionConfig:   remove(hostapply.RemoveFiles),

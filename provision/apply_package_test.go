@@ -127,6 +127,25 @@ done
 	}
 }
 
+// The next apply takes the service of an installed package for the user's, so an apply that ends
+// before it starts its own unit must have disabled that service already.
+func TestPackageDisablesItsIdleService(t *testing.T) {
+	f := newFleet(t, fleet.Options{}, "emei")
+	h := f.hosts["emei"]
+	h.program(t, "apt-get", apt)
+	h.program(t, "systemctl", `echo "$*" >>"$HOST/calls"`)
+	p := resource.Package{Name: "haproxy"}
+	f.step("emei", p)
+	gone := f.step("emei", resource.Package{Name: "gone"})
+	f.step("emei", resource.Unit{Name: "proxy.service", Inputs: []resource.Input{p}, Idle: []string{"haproxy.service"}}, gone)
+	if _, err := f.executor().Apply(t.Context(), f.everything(t)); err == nil || !strings.Contains(err.Error(), "no package source has gone") {
+		t.Fatalf("Apply: %v", err)
+	}
+	if calls, _ := os.ReadFile(h.path("/calls")); !strings.Contains(string(calls), "disable --now --quiet -- haproxy.service") {
+		t.Errorf("calls of systemctl:\n%s", calls)
+	}
+}
+
 // If one package name maps to several packages on a distribution, all of them are installed. The
 // step fails if any of them fails.
 func TestPackagesHaveOtherNames(t *testing.T) {

@@ -149,7 +149,7 @@ func TestBackupThatFailsRemovesNothing(t *testing.T) {
 	}{
 		{"another leads", func(h backedUp) { h.leads("8", 100) }, ""},
 		{"etcd is down", func(h backedUp) { h.program("systemctl", "#!/bin/sh\nexit 3\n") }, ""},
-		{"no answer", func(h backedUp) { h.program("etcdctl", "#!/bin/sh\necho refused >&2\nexit 1\n") }, "refused\n"},
+		{"no answer", func(h backedUp) { h.program("etcdctl", "#!/bin/sh\necho refused >&2\nexit 1\n") }, "refused\nrefused\n"},
 		{"no disk space", func(h backedUp) { h.leads("7", 501) }, "not enough disk space for a snapshot in /backups: 1002 KiB are needed (twice the size of the database), 1000 KiB are free\n"},
 		{"truncated", func(h backedUp) { h.snapshot("data", 41) }, "the snapshot does not have the checksum that etcd sent with it\n"},
 		{"unreadable", func(h backedUp) { h.program("etcdutl", "#!/bin/sh\necho invalid database >&2\nexit 1\n") }, "invalid database\n"},
@@ -225,6 +225,49 @@ func TestBackupKeepsAnEarlierHistory(t *testing.T) {
 			h.keeps("afterwards", snapshotNames("41", "42", "52", "53")...)
 		})
 	}
+}
+
+// timesOut makes the nth request from now on fail. The file "requests" lists all requests.
+func (h backedUp) timesOut(n int) {
+	h.t.Helper()
+	if err := os.Rename(filepath.Join(h.dir, "bin/etcdctl"), filepath.Join(h.dir, "bin/answer")); err != nil {
+		h.t.Fatal(err)
+	}
+	h.program("etcdctl", fmt.Sprintf(`#!/bin/sh
+echo "$*" >>../requests
+if [ "$(wc -l <../requests)" -ne %d ]; then exec answer "$@"; fi
+echo "Error: etcdserver: request timed out" >&2
+exit 1
+`, n))
+}
+
+func TestBackupSurvivesOneTimeout(t *testing.T) {
+	for request := 1; ; request++ {
+		h := newBackedUp(t, "echo sent")
+		h.take(41)
+		h.snapshot("database", 42)
+		h.timesOut(request)
+		when := fmt.Sprintf("after a timeout of request %d", request)
+		out, err := h.run()
+		if err != nil || strings.Count(out, "sent\n") != 1 {
+			t.Errorf("%s: %v: %s", when, err, out)
+		}
+		h.keeps(when, snapshotNames("41", "42")...)
+		if history, err := os.ReadFile(filepath.Join(h.dir, "backups/.history")); string(history) != "5 7 2\n" {
+			t.Errorf("%s the history is %q: %v", when, history, err)
+		}
+		if requests, _ := os.ReadFile(filepath.Join(h.dir, "requests")); strings.Count(string(requests), "\n") < request {
+			return // every request has timed out in one run
+		}
+	}
+}
+
+func TestBackupAfterATimeoutThatChangedTheLeader(t *testing.T) {
+	h := newBackedUp(t, "")
+	h.leads("8", 100)
+	h.timesOut(1)
+	h.take(41)
+	h.keeps("as the former leader", snapshotNames("41")...)
 }
 
 func TestBackupOfAFullDatabase(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/internal/transfer"
@@ -25,8 +26,8 @@ import (
 // downloads concurrently before the first step.
 const parallelFetches = 4
 
-// LocalError reports why apply can't start: a problem on the local machine, or a host with too
-// little disk space for the binaries and images. No host was changed.
+// LocalError reports why apply can't start: a problem on the local machine, or a host that lacks
+// disk space or a source for a package. No host was changed.
 type LocalError struct {
 	Err  error
 	hint string
@@ -63,7 +64,31 @@ func (e *Executor) checkLocal(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := e.checkHAProxy(ctx); err != nil {
+		return err
+	}
 	return e.checkDiskSpace(sizes)
+}
+
+// checkHAProxy checks that the hosts of a running cluster can get the package of a new etcd proxy.
+// The proxy is added even if the inventory is unchanged, so an air-gapped site may be unprepared.
+func (e *Executor) checkHAProxy(ctx context.Context) error {
+	if !slices.ContainsFunc(e.delta.Risks, func(p plan.Problem) bool { return p.Code == "etcd-proxy-added" }) {
+		return nil
+	}
+	haproxy, controlPlane := resource.Package{Name: "haproxy"}, e.Fleet.HostsWith(inventory.RoleMaster)
+	for _, item := range e.delta.Items {
+		host := item.Step.Host
+		// A step block may still have to configure the repositories of a new host.
+		if item.Change.Action != resource.Create || item.Step.Resource.ID() != haproxy.ID() || !slices.Contains(controlPlane, host) || len(e.session.Facts(host).Host.State.Resources) == 0 {
+			continue
+		}
+		if err := e.parts.software.CheckAvailable(ctx, host, haproxy.Name); err != nil {
+			return &LocalError{fmt.Errorf("the etcd proxy on %s needs the package haproxy: %w", host, err),
+				"install the package on the control-plane nodes, or apply with a new bundle from `kinstall bundle -packages-from`. To disable the proxy, set `etcd { direct = true }`"}
+		}
+	}
+	return nil
 }
 
 // checkWritable checks the local directories that steps will write to.

@@ -131,7 +131,7 @@ func (r *run) execute() (*Report, error) {
 	if err := r.executor.flush(r.work, slices.Sorted(maps.Keys(r.executor.progress))); r.firstErr == nil {
 		r.firstErr = err
 	}
-	r.verifyLeaders()
+	r.verifyControllers()
 	r.report.Elapsed = time.Since(begin)
 	r.report.Connections, r.report.Execs = r.executor.Fleet.Counts()
 	return r.report, r.overallError()

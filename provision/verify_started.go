@@ -10,6 +10,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/panics"
+	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/internal/check"
 )
 
@@ -106,27 +107,51 @@ func (r *run) fail(item plan.Item, err error) {
 	}
 }
 
-// leaderTimeout is how long apply waits for the leaders after an API outage. It covers a restart of
-// the pod, and the 15 seconds that the new process waits for the old Lease to expire.
-const leaderTimeout = time.Minute
+const (
+	// leaderTimeout is how long apply waits for the leaders. It covers a restart of the pod, and the
+	// time that the new process waits for the old Lease to expire.
+	leaderTimeout = 2 * time.Minute
+	// controllerTimeout covers the kubelet's longest back-off, 5 minutes, and the minute that a pod
+	// must then run before a plan considers it stable.
+	controllerTimeout = 7 * time.Minute
+)
 
-// verifyLeaders runs after all steps. If the API was unavailable, it waits until the controller
-// manager and the scheduler work again. They exit if they can't renew their Lease for 10 seconds,
-// which can happen just after the API server has passed its health check.
+// verifyControllers runs after all steps. If an API server was unavailable, it waits until the
+// controller managers and schedulers work again. A leader exits if it can't renew its Lease, and the
+// kubelet may restart it only after a back-off.
 //
-// A timeout is only a warning, because the change itself has passed its checks.
-func (r *run) verifyLeaders() {
-	e := r.executor
+// A failure is only a warning, because the change itself has passed its checks.
+func (r *run) verifyControllers() {
 	if r.firstErr != nil || r.ctx.Err() != nil {
 		return
 	}
-	leases := e.delta.InterruptedLeases()
+	// The Leases come first, because a leader can exit just after its API server has passed the health
+	// check. After a renewal, the leader has either survived or already exited.
+	if err := errors.Join(r.awaitLeaders(), r.awaitControllers()); err != nil {
+		r.executor.Fleet.Options.Log("Warning: could not confirm that the controller manager and the scheduler work again; run `kinstall status`: " + r.executor.redact(err.Error()))
+	}
+}
+
+func (r *run) awaitLeaders() error {
+	leases := r.executor.delta.InterruptedLeases()
 	if len(leases) == 0 {
-		return
+		return nil
 	}
-	ctx, cancel := e.Fleet.WithTimeout(r.ctx, leaderTimeout)
+	ctx, cancel := r.executor.Fleet.WithTimeout(r.ctx, leaderTimeout)
 	defer cancel()
-	if err := e.parts.checks.WaitRenewed(ctx, leases); err != nil {
-		e.Fleet.Options.Log(fmt.Sprintf("Warning: could not confirm that the controller manager and the scheduler work again; run `kinstall status`: %v", err))
+	return r.executor.parts.checks.WaitRenewed(ctx, leases)
+}
+
+func (r *run) awaitControllers() error {
+	e := r.executor
+	for _, p := range e.delta.InterruptedControllers() {
+		runs := plan.Rollout{Timeout: controllerTimeout, After: []resource.Check{{Kind: resource.CheckProcess, Host: p.Host, Process: p}}}
+		report := func(text string) {
+			e.Fleet.Options.Log(fmt.Sprintf("Waiting for %s on %s: %s", p.Name(), p.Host, text))
+		}
+		if _, err := e.parts.checks.WaitAfterChange(r.ctx, runs, check.AnyProcesses, report); err != nil {
+			return fmt.Errorf("%s: %w", p.Host, err)
+		}
 	}
+	return nil
 }

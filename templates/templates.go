@@ -21,7 +21,7 @@ import (
 	"text/template/parse"
 )
 
-//go:embed etc var usr objects partials.tmpl
+//go:embed etc var usr objects *.tmpl
 var files embed.FS
 
 // Set is every template, parsed. It is safe for concurrent use.

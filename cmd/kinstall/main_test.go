@@ -27,6 +27,7 @@ import (
 	"github.com/kinstall/kinstall/provision"
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/fleet"
+	"github.com/kinstall/kinstall/provision/release"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -128,7 +129,9 @@ func (th *testHarness) run(args ...string) int {
 		for i := range 12 {
 			into.files[fmt.Sprint(i)] = i < 3
 		}
-		return nil
+		var err error
+		into.store, err = release.New(release.Config{CacheDir: th.t.TempDir()})
+		return err
 	}
 	b.Prepare = func(_ context.Context, inv *inventory.Inventory, _ *inventory.Lock, _ pipeline.Passphrase, rotate string) (*pipeline.Prepared, hcl.Diagnostics, error) {
 		th.inv = inv

@@ -62,6 +62,8 @@ type Release struct {
 	Glibc string
 	// Docker is the version of the docker.io package if that is outdated, and otherwise "".
 	Docker string
+	// HAProxy is the version of the haproxy package if that is too old for the etcd proxy, and otherwise "".
+	HAProxy string
 	// Remark is a note for the reference documentation.
 	Remark string
 }

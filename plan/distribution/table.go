@@ -23,10 +23,10 @@ const oldLibrary = "too old for containerd 2.1 and newer"
 
 // This table lists each distribution's releases from old to new.
 var releases = []Release{
-	{Family: debian, ID: "debian", Name: "Debian", Version: "11", Support: Untried, Glibc: "2.31", Docker: "20.10", Remark: oldLibrary},
+	{Family: debian, ID: "debian", Name: "Debian", Version: "11", Support: Untried, Glibc: "2.31", Docker: "20.10", HAProxy: "2.2", Remark: oldLibrary},
 	{Family: debian, ID: "debian", Name: "Debian", Version: "12", Support: Tried, Glibc: "2.36", Docker: "20.10"},
 	{Family: debian, ID: "debian", Name: "Debian", Version: "13", Support: Tried, Glibc: "2.41", Remark: "tested with each runtime, network and load balancer; other tests run on Debian 12"},
-	{Family: debian, ID: "ubuntu", Name: "Ubuntu", Version: "20.04", Support: Untried, Glibc: "2.31", Remark: oldLibrary},
+	{Family: debian, ID: "ubuntu", Name: "Ubuntu", Version: "20.04", Support: Untried, Glibc: "2.31", HAProxy: "2.0", Remark: oldLibrary},
 	{Family: debian, ID: "ubuntu", Name: "Ubuntu", Version: "22.04", Support: Untried, Glibc: "2.35"},
 	{Family: debian, ID: "ubuntu", Name: "Ubuntu", Version: "24.04", Support: Untried, Glibc: "2.39"},
 	{Family: debian, ID: "ubuntu", Name: "Ubuntu", Version: "26.04", Support: Untried, Glibc: "2.43", Remark: "tests run on [an imitation](#test-coverage-for-ubuntu)"},

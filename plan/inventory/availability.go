@@ -20,7 +20,7 @@ func (r *rules) singlePointsOfFailure() {
 		r.Report(problem.SinglePoint.At(r.of(members[0], &members[0].Roles), "If %s fails, etcd has no quorum and the API stops.", members[0].called()).
 			Advise("Give three hosts the role \"etcd\"."))
 	}
-	if dns := &r.inv.DNS; dns.Replicas == 1 {
+	if dns := &r.inv.DNS; dns.Replicas == 1 && !dns.PerNode {
 		r.Report(problem.SinglePoint.At(r.Subject(&dns.Replicas, dns), "If the node of the only CoreDNS pod fails, pods can't resolve names for about 6 minutes.").
 			Advise("Remove replicas, or set it to 2 or more."))
 	}

@@ -25,6 +25,8 @@ type DNS struct {
 	Stubs []*Stub
 	// Replicas is the number of CoreDNS pods. 0 means two, or one in a single-node cluster.
 	Replicas int
+	// PerNode adds a CoreDNS pod on each node, which answers the queries from that node.
+	PerNode bool `json:",omitempty"`
 	// Spread lists node labels that serve as topology keys. The pods are spread across the values
 	// of these labels, and always across nodes.
 	Spread []string
@@ -65,8 +67,11 @@ func dnsBlock() *schema.Block {
 				Doc:     "If `true`, pods can resolve the names of the hosts and of the endpoint, as hosts do through /etc/hosts. CoreDNS learns of an added or removed host within two minutes, without a restart unless you set plugins or server_blocks.",
 				Example: `true`},
 			{Name: "replicas", Kind: schema.Number(1, 100), Computed: "2, or 1 in a single-node cluster",
-				Doc:     "Number of CoreDNS pods. They run on different nodes if there are enough nodes.",
+				Doc:     "Number of CoreDNS pods, not counting those of per_node. They run on different nodes if there are enough nodes.",
 				Example: `3`},
+			{Name: "per_node", Kind: schema.Boolean(),
+				Doc:     "If `true`, each node also runs a CoreDNS pod for its own pods, so their lookups don't depend on another node. Requires Kubernetes 1.34 or newer. See [CoreDNS on each node](../guides/networks.md#coredns-on-each-node).",
+				Example: `true`},
 			{Name: "spread", Kind: schema.List("label keys", anyLabelKey, false),
 				Doc:     "Node labels to use as topology keys. The pods are spread as evenly as possible across the values of these labels, and always across nodes.",
 				Example: `["topology.kubernetes.io/zone"]`},
@@ -123,6 +128,10 @@ func (r *rules) dns() {
 		r.Report(problem.ConflictingAttributes.At(r.Subject(&dns.Plugins, dns), "CoreDNS allows the plugin hosts only once in a block, and nodes = true already uses it.").
 			Advise("Move the entries to a block for their domain in server_blocks, or remove nodes."))
 	}
+	if version := &r.inv.Cluster.Version; dns.PerNode && r.Good(version) && MinorOf(*version) == "1.33" {
+		r.Report(problem.UnsupportedVersion.At(r.Subject(&dns.PerNode, dns), "per_node requires Kubernetes 1.34 or newer, but the cluster has version %s%s.", *version, r.Elsewhere(version)).
+			Advise("Remove per_node, or upgrade the cluster."))
+	}
 	r.withoutDNS()
 }
 
@@ -143,6 +152,7 @@ func (r *rules) withoutDNS() {
 	}
 	report(problem.ForeignAttribute, &dns.Nodes, dns.Nodes)
 	report(problem.ForeignAttribute, &dns.Replicas, dns.Replicas != 0)
+	report(problem.ForeignAttribute, &dns.PerNode, dns.PerNode)
 	report(problem.ForeignAttribute, &dns.Spread, len(dns.Spread) > 0)
 	report(problem.ForeignAttribute, &dns.Plugins, dns.Plugins != "")
 	report(problem.ForeignAttribute, &dns.ServerBlocks, dns.ServerBlocks != "")

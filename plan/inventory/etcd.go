@@ -16,6 +16,7 @@ type Etcd struct {
 	// Access is EtcdAccessRoles, EtcdAccessCertificates, or "" to keep the cluster's current mode.
 	// The default is roles if the pod network stores its data in etcd.
 	Access string
+	Direct bool // API servers connect to all members, without a proxy
 	Args   map[string]string
 	Env    map[string]string
 }
@@ -58,6 +59,9 @@ func etcdBlock() *schema.Block {
 			{Name: "access", Kind: schema.Choice(EtcdAccessRoles, EtcdAccessCertificates), Computed: "`roles` if the pod network stores its data in etcd; otherwise the current mode",
 				Doc:     "Access control for etcd clients. `roles`: etcd users and roles give each client only the permissions that it needs (see [Security](../concepts/security.md)). `certificates`: any client certificate grants full access. Once enabled, roles stay on until you set `certificates`.",
 				Example: schema.Quoted(EtcdAccessRoles)},
+			{Name: "direct", Kind: schema.Boolean(),
+				Doc:     "If `true`, API servers connect to all members directly, without the [etcd proxy](../guides/high-availability.md#etcd-proxy). One unhealthy member then fails requests on every API server. Set it only if you can't install HAProxy 2.4 or later.",
+				Example: `true`},
 			{Name: "args", Kind: upstream.Args(upstream.OwnedEtcdArgs),
 				Doc:     "Additional flags by name, without leading dashes.",
 				Example: `{ "quota-backend-bytes" = 4294967296 }`},

@@ -87,6 +87,7 @@ func TestFingerprintsIgnoreSecretsAndTheWorkstation(t *testing.T) {
 	for setting, want := range map[string]string{
 		"cluster.version": `"1.36.3"`, "runtime": `"containerd"`, "kubelet.settings.maxPods": "100", `addon "db"`: Present, "audit.policy_file": Present,
 		`host "one".labels.zone`: `"north"`, `host "one".kubelet.settings.maxPods`: "50", `host "one".runtime.version`: "", "encryption": "",
+		"etcd.direct": "", "dns.per_node": "", // a new setting must not look like an edit
 	} {
 		if anna[setting] != want {
 			t.Errorf("%s is %q, want %q", setting, anna[setting], want)

@@ -18,6 +18,7 @@ func servicePorts(h *hostDecl) map[int]string {
 	ports := map[int]string{}
 	if h.Has(RoleMaster) {
 		ports[APIPort] = "the API server"
+		ports[2378] = "the etcd proxy"
 		ports[10257] = "the controller manager"
 		ports[10259] = "the scheduler"
 	}

@@ -183,6 +183,8 @@ func defaultText(a schema.Attr) string {
 		return "`" + a.Fallback + "`"
 	case a.Computed != "":
 		return a.Computed
+	case a.Kind.Name == schema.Boolean().Name:
+		return "`false`"
 	}
 	return "none"
 }

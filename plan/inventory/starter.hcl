@@ -52,6 +52,11 @@ network "routes" {
   policies = true
 }
 
+# Each node answers the DNS queries of its own pods, also if another node fails.
+dns {
+  per_node = true
+}
+
 # Each node reaches the API servers through its own load balancer. For a virtual
 # IP instead, see docs/guides/high-availability.md.
 load_balancer "local" {}

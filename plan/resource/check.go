@@ -32,6 +32,8 @@ const (
 	CheckVirtualAddress CheckKind = "virtual-address"
 	// CheckVirtualAddressWithout passes if a host other than Host could take over the virtual IP.
 	CheckVirtualAddressWithout CheckKind = "virtual-address-without"
+	// CheckEtcdProxy passes if a member passes the health check of the etcd proxy on Check.Host.
+	CheckEtcdProxy CheckKind = "etcd-proxy"
 	// CheckTakenUp passes if the kubelet on Check.Host has synced the static pod in Check.Process.
 	// That means that the kubelet has either restarted the pod or kept it running unchanged.
 	CheckTakenUp CheckKind = "taken-up"
@@ -82,6 +84,8 @@ func (k CheckKind) Seen() string {
 		return "the API answers at the VIP"
 	case CheckVirtualAddressWithout:
 		return "another host can take over the VIP"
+	case CheckEtcdProxy:
+		return "it finds a ready member"
 	case CheckTakenUp:
 		return "it has synced its static pods"
 	case CheckNode:

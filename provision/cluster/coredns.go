@@ -13,9 +13,11 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/util/csaupgrade"
 
+	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -40,7 +42,11 @@ func (c *Client) AwaitCorefile(ctx context.Context, id resource.ID, report func(
 	if err := c.restoreTemplate(ctx, id, earlier); err != nil {
 		return fmt.Errorf("CoreDNS does not run with the new Corefile: %w; the rollback failed too, so apply again: %w", failure, err)
 	}
-	return fmt.Errorf("CoreDNS does not run with the new Corefile, and was rolled back; correct dns.plugins or dns.server_blocks: %w", failure)
+	remedy := "correct dns.plugins or dns.server_blocks"
+	if strings.Contains(failure.Error(), "nodes are available") { // the scheduler's message
+		remedy = "a replica has no node, so uncordon the node that is out of service, or set its state in the inventory"
+	}
+	return fmt.Errorf("CoreDNS does not run with the new Corefile, and was rolled back; %s: %w", remedy, failure)
 }
 
 // earlierCoreDNS returns the Deployment's ReplicaSet with the most ready pods that have another
@@ -69,7 +75,24 @@ func (c *Client) earlierCoreDNS(ctx context.Context, id resource.ID) (*unstructu
 	return earlier, nil
 }
 
-var coreDNSPods = metav1.ListOptions{LabelSelector: "k8s-app=kube-dns"}
+var (
+	coreDNSDeployment = Workload{Kind: "Deployment", Namespace: metav1.NamespaceSystem, Name: "coredns"}
+	coreDNSPods       = metav1.ListOptions{LabelSelector: "k8s-app=kube-dns"}
+)
+
+// dnsLacksOnlyNodes reports whether a rollout of CoreDNS is complete, except for replicas that have
+// no node. That is normal while one of two nodes is cordoned, because the replicas don't share a node.
+func (c *Client) dnsLacksOnlyNodes(ctx context.Context, live *unstructured.Unstructured) bool {
+	var d appsv1.Deployment
+	_ = runtime.DefaultUnstructuredConverter.FromUnstructured(live.Object, &d) // can't fail, because the API server has validated it
+	s := d.Status
+	if s.ObservedGeneration < d.Generation || s.UpdatedReplicas < s.Replicas || s.AvailableReplicas == 0 {
+		return false
+	}
+	pods, err := c.podsWith(ctx, d.Namespace, d.Spec.Selector.MatchLabels)
+	unschedulable := slices.DeleteFunc(pods, func(p fact.ClusterPod) bool { return p.Node != "" || p.Trouble == "" })
+	return err == nil && int(s.AvailableReplicas)+len(unschedulable) >= int(*d.Spec.Replicas)
+}
 
 // corefileOf returns the name of the ConfigMap that the pods of a Deployment or ReplicaSet mount.
 func corefileOf(workload *unstructured.Unstructured) string {
@@ -92,6 +115,9 @@ func (c *Client) awaitCoreDNS(ctx context.Context, id resource.ID) error {
 			}
 			if crash := c.newCoreDNSCrash(ctx, id); crash != "" {
 				return errors.New(crash)
+			}
+			if _, live, err := c.resolve(ctx, id); err == nil && live != nil && c.dnsLacksOnlyNodes(ctx, live) {
+				return nil
 			}
 		}
 		select {

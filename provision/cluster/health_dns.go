@@ -65,7 +65,8 @@ func (h *healthCheck) coreDNS(ctx context.Context) error {
 			break
 		}
 	}
-	unread := h.rejectionsInLogs(ctx, pods[:min(len(pods), sampledLogs)])
+	readable := slices.DeleteFunc(slices.Clone(pods), func(pod corev1.Pod) bool { return h.skips(pod.Spec.NodeName) })
+	unread := h.rejectionsInLogs(ctx, readable[:min(len(readable), sampledLogs)])
 	return cmp.Or(h.orphanedTokens(ctx, pods), unread)
 }
 

@@ -67,7 +67,7 @@ func (h *healthCheck) forgottenPods(ctx context.Context) error {
 	found := make([]fact.DisputedPod, len(nodes.Items))
 	panics.Each(len(found), func(i int) {
 		node := &nodes.Items[i]
-		if !NodeFact(node).Ready {
+		if !NodeFact(node).Ready || h.skips(node.Name) {
 			return
 		}
 		if first := h.forgottenOn(ctx, node.Name); first.Name != "" {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -9,6 +10,8 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -66,6 +69,7 @@ type Client struct {
 	transport *http.Transport
 	factor    TimeoutFactor
 	evicting  sync.Mutex // held while a drain counts ready replicas and evicts pods
+	skipped   *[]string  // see SkipKubelets; a pointer keeps Client comparable
 }
 
 // New prepares a client; no connection is made before the first request.
@@ -130,6 +134,14 @@ func New(config Config) (*Client, error) {
 		transport: transport,
 		factor:    factor,
 	}, nil
+}
+
+// SkipKubelets makes the health checks send no request to the kubelets of these nodes. Call it
+// before the first request.
+func (c *Client) SkipKubelets(nodes []string) { c.skipped = &nodes }
+
+func (c *Client) skips(node string) bool {
+	return c.skipped != nil && slices.Contains(*c.skipped, node)
 }
 
 // Close closes idle connections. Running requests continue.
@@ -215,11 +227,14 @@ func (c *Client) retry(ctx context.Context, what string, settling func(error) bo
 // retryRequest is Client.retry with the given startup timeout.
 func retryRequest(ctx context.Context, what string, settling func(error) bool, startup time.Duration, try func(context.Context) error) error {
 	started := time.Now()
+	var last error
 	for {
 		err := try(ctx)
 		switch {
 		case err == nil:
 			return nil
+		case strings.Contains(err.Error(), "client rate limiter Wait"): // too little time was left to send the request
+			err = cmp.Or(last, err)
 		case ctx.Err() != nil:
 		case transient(err):
 		case settling != nil && settling(err) && time.Since(started) < startup:
@@ -229,5 +244,6 @@ func retryRequest(ctx context.Context, what string, settling func(error) bool, s
 		if !pause(ctx) {
 			return fmt.Errorf("%s: %w; last: %w", what, context.Cause(ctx), err)
 		}
+		last = err
 	}
 }

@@ -68,7 +68,7 @@ func (c *Client) podsWith(ctx context.Context, namespace string, selector labels
 				p.Trouble = condition.Message
 			}
 		}
-		if !p.Ready && crashed(pod) && logs < crashLogs {
+		if !p.Ready && crashed(pod) && logs < crashLogs && !c.skips(p.Node) {
 			logs++
 			p.Trouble = c.lastLoggedError(ctx, pod)
 		}

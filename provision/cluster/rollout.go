@@ -72,7 +72,7 @@ func (c *Client) restart(ctx context.Context, w Workload) error {
 			return err
 		}
 		state, err := status.Compute(found)
-		if err != nil || state.Status == status.CurrentStatus {
+		if err != nil || state.Status == status.CurrentStatus || w == coreDNSDeployment && c.dnsLacksOnlyNodes(ctx, found) {
 			return err
 		}
 		return notYetError{errors.New(state.Message)}

@@ -22,6 +22,16 @@ func (apt) OnlyFromBundle() string              { return OnlyForAPT }
 func (apt) Download() string                    { return aptDownload }
 func (apt) failures() ([]cause, *regexp.Regexp) { return aptCauses, unreadableSource }
 
+// TryDownload repeats a failed download with current lists, but keeps the host's own lists.
+func (apt) TryDownload(name string) string {
+	return shell.Set("name", name) + `get() { apt-get -qq -o APT::Sandbox::User=root -o Acquire::Retries=0 -o Acquire::http::Timeout=15 "$@"; }
+if get download "$name" 2>/dev/null; then exit 0; fi
+mkdir -p lists/partial
+get -o Dir::State::lists="$PWD/lists" -o Dir::Cache="$PWD" update || true
+get -o Dir::State::lists="$PWD/lists" -o Dir::Cache="$PWD" download "$name"
+`
+}
+
 func (apt) List() string {
 	return `packages() { dpkg-query -W -f '${db:Status-Status} ${Package}\n' | sed -n 's/^installed //p'; }` + "\n"
 }

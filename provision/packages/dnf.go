@@ -24,6 +24,10 @@ func (dnf) OnlyFromBundle() string              { return OnlyForDNF }
 func (dnf) Download() string                    { return dnfDownload }
 func (dnf) failures() ([]cause, *regexp.Regexp) { return dnfCauses, unreadableRepository }
 
+func (dnf) TryDownload(name string) string {
+	return `dnf -q -y --refresh --setopt=install_weak_deps=False --setopt='*.skip_if_unavailable=True' --downloadonly --destdir="$PWD" install ` + shell.Quote(name) + "\n"
+}
+
 func (dnf) List() string {
 	return `packages() { rpm -qa --qf '%{NAME}\n'; }` + "\n"
 }

@@ -32,6 +32,8 @@ type Manager interface {
 	// Download defines the shell function "download". It creates a repository of the given packages
 	// and all their dependencies in the current directory.
 	Download() string
+	// TryDownload fails if the host can't download a package. It downloads into the current directory.
+	TryDownload(name string) string
 	// Query returns probe commands that answer, under the label, with a line "NAME STATUS VERSION" for
 	// each known package of $packages. They run on every host, also if the manager is not installed.
 	Query() (label, script string)

@@ -22,6 +22,7 @@ func TestManagerConformance(t *testing.T) {
 		t.Run(string(name), func(t *testing.T) {
 			shelltest.Parse(t, "Install", m.Install(names, names, names))
 			shelltest.Parse(t, "Upgrade", m.Upgrade(names))
+			shelltest.Parse(t, "TryDownload", m.TryDownload(shelltest.Hostile))
 			shelltest.Parse(t, "OnlyFromBundle", m.OnlyFromBundle())
 			for function, script := range map[string]string{"packages": m.List(), "uninstall": m.Uninstall(), "download": m.Download()} {
 				if out, said, _ := shelltest.Run(t, script+"command -v "+function); out != function+"\n" {

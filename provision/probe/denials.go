@@ -44,7 +44,7 @@ const (
 )
 
 // programs lists the units whose program has another name than the unit.
-var programs = map[string]string{"docker.service": "dockerd", "kinstall-balancer.service": "haproxy"}
+var programs = map[string]string{"docker.service": "dockerd", "kinstall-balancer.service": "haproxy", "kinstall-etcd-proxy.service": "haproxy"}
 
 var (
 	// denialRecord matches the kernel's record in auditd's log, or in the journal as a kernel message

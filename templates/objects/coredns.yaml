@@ -142,9 +142,12 @@ spec:
             path: /ready
             port: 8181
             scheme: HTTP
-          # An installation waits for the first success. A ready pod may fail for 30 s, as by default.
-          periodSeconds: 2
-          failureThreshold: 15
+          # A terminating pod refuses this probe, and must become unready before its lameduck of 5 s
+          # ends. Until then, kube-proxy keeps its UDP conntrack entries, and a query that reuses a
+          # source port goes to this pod. A pod that does not answer has 30 s, as by default.
+          periodSeconds: 1
+          timeoutSeconds: 10
+          failureThreshold: 3
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:

@@ -73,7 +73,7 @@ func TestProposals(t *testing.T) {
 		"one": {machines: []Machine{machine("Web.example.com", "10.0.0.11/24")},
 			want: []string{`ssh { user = "debian" }`, `network "routes" {`, "policies = true", `host "web" { address = "10.0.0.11" roles = ["etcd", "control-plane"] taints = []`}},
 		"same hostnames": {machines: []Machine{machine("debian", "10.0.0.11/24"), machine("debian-1", "10.0.0.12/24"), machine("debian", "10.0.0.13/24"), machine("${x}\n", "10.0.0.14/24")},
-			want: []string{"set_hostname = true", `host "debian-2" { address = "10.0.0.11"`, `host "debian-1" { address = "10.0.0.12"`, `host "debian-3"`, `host "node-1"`}},
+			want: []string{"set_hostname = true", "dns { per_node = true }", `host "debian-2" { address = "10.0.0.11"`, `host "debian-1" { address = "10.0.0.12"`, `host "debian-3"`, `host "node-1"`}},
 		"public addresses, and two zones": {machines: []Machine{machine("a", "172.31.0.5/20").at("203.0.113.1", 0), machine("b", "172.31.16.5/20").at("203.0.113.2", 0)},
 			want: []string{"a reaches b through a router", `backend = "vxlan"`, `address = "172.31.16.5" roles = ["worker"] ssh { address = "203.0.113.2" }`}},
 		"Vagrant": {machines: []Machine{machine("a", "10.0.2.15/24", "192.168.56.11/24").at("127.0.0.1", 2222), machine("b", "10.0.2.15/24", "192.168.56.12/24").at("127.0.0.1", 2200)},

@@ -87,6 +87,11 @@ func (p *Proposal) Text() []byte {
 		w.line("preparation {\nset_hostname = true\n}")
 	}
 	p.writeNetwork(&w)
+	if len(p.machines) > 1 {
+		w.line("")
+		w.comment("Each node answers the DNS queries of its own pods, also if another node fails.")
+		w.line("dns {\nper_node = true\n}")
+	}
 	p.writeArtifacts(&w)
 	for i := range p.machines {
 		p.writeHost(&w, i, shared)

@@ -31,7 +31,7 @@ func Check(v model.View, databaseSize int64, replacedCA string) *Delta {
 		d.Problems = append(d.Problems, keys.CheckInUse(p, observed, d.keyRecord)...)
 	}
 	d.Risks = slices.Concat(preflight.HostRisks(p, observed, v.Unreachable), preflight.DrainRisks(v), preflight.IdlePolicies(p, observed), preflight.InternetPorts(p.Inventory, observed),
-		preflight.ReturningAdministrators(p, observed))
+		preflight.ReturningAdministrators(p, observed), preflight.NewEtcdProxies(p, observed))
 	return d
 }
 

@@ -159,7 +159,7 @@ func TestInterruptedLeases(t *testing.T) {
 		installed []func(*inventory.Inventory)
 		want      []string
 	}{
-		"three API servers": {},
+		"three API servers": {nil, []string{"kube-controller-manager", "kube-scheduler"}},
 		"one API server":    {[]func(*inventory.Inventory){single}, []string{"kube-controller-manager", "kube-scheduler"}},
 		"a renamed Lease":   {[]func(*inventory.Inventory){single, renamed}, []string{"kube-controller-manager"}},
 	} {
@@ -167,6 +167,35 @@ func TestInterruptedLeases(t *testing.T) {
 		got := p.Diff(plantest.Becomes(t, a, old, p)).InterruptedLeases()
 		if diff := cmp.Diff(tt.want, got); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
+		}
+	}
+}
+
+func TestInterruptedControllers(t *testing.T) {
+	a := plantest.NewCA(t)
+	same := func(*inventory.Inventory) {}
+	single := func(inv *inventory.Inventory) { inv.Hosts = plantest.Without(inv, "shaolin", "wudang").Hosts }
+	servers := func(inv *inventory.Inventory) { inv.APIServer.Args = map[string]string{"v": "4"} }
+	members := func(inv *inventory.Inventory) { inv.Etcd.Args = map[string]string{"log-level": "debug"} }
+	scheduler := resource.Process{Host: "emei", Pod: layout.SchedulerPod}
+	for name, tt := range map[string]struct {
+		installed, change func(*inventory.Inventory)
+		broken            bool
+		want              int
+	}{
+		"no change":            {same, same, false, 0},
+		"three API servers":    {same, servers, false, 6},
+		"a broken scheduler":   {same, servers, true, 5},
+		"three etcd members":   {same, members, false, 0},
+		"the only etcd member": {single, members, false, 2},
+	} {
+		old, p := plantest.LabWith(t, a, tt.installed), plantest.LabWith(t, a, tt.installed, tt.change)
+		observed := plantest.Becomes(t, a, old, p)
+		if tt.broken {
+			observed.Facts(scheduler.Host).Put(fact.Key{Kind: fact.KindStaticPod, Name: scheduler.Pod}, fact.Pod{UID: "x", Attempt: 7})
+		}
+		if got := p.Diff(observed).InterruptedControllers(); len(got) != tt.want || tt.broken && slices.Contains(got, scheduler) {
+			t.Errorf("%s: got %v, want %d healthy processes", name, got, tt.want)
 		}
 	}
 }

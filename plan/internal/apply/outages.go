@@ -9,6 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/health"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/rolling"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -30,13 +31,38 @@ func (d *Delta) apiOutages() []model.DestructiveChange {
 	return all
 }
 
-// InterruptedLeases returns the names of the leader election Leases that can't be renewed while
-// this delta makes the API unavailable. It omits a component that does not use its default Lease.
+// interruptsControllers reports whether a controller manager or scheduler may lose its Lease. Each
+// uses only its own node's API server, so this can happen while the API stays available.
+func (d *Delta) interruptsControllers() bool {
+	return !d.ReplacesData && (len(d.apiOutages()) > 0 || slices.ContainsFunc(d.Turns, func(t rolling.Turn) bool {
+		return t.Group == model.GroupAPIServers || t.Group == model.GroupControlPlaneRuntimes
+	}))
+}
+
+// InterruptedLeases returns the names of the leader election Leases that may expire while this
+// delta makes an API server unavailable. It omits a component that does not use its default Lease.
 func (d *Delta) InterruptedLeases() []string {
-	if d.ReplacesData || len(d.apiOutages()) == 0 {
+	if !d.interruptsControllers() {
 		return nil
 	}
 	return d.leases()
+}
+
+// InterruptedControllers returns the controller managers and schedulers that may exit while this
+// delta makes an API server unavailable. Those that were already unhealthy are left to their own steps.
+func (d *Delta) InterruptedControllers() []resource.Process {
+	if !d.interruptsControllers() {
+		return nil
+	}
+	var all []resource.Process
+	for _, h := range d.Plan.Inventory.With(inventory.RoleMaster) {
+		for _, name := range []string{layout.ControllerPod, layout.SchedulerPod} {
+			if pod, err := d.Observed.Facts(h.Name).Pod(name); err == nil && pod.Trouble() == "" {
+				all = append(all, resource.Process{Host: h.Name, Pod: name})
+			}
+		}
+	}
+	return all
 }
 
 // leases returns the Leases of the controller manager and the scheduler, unless the user's flags

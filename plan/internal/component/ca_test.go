@@ -82,6 +82,7 @@ func TestIntermediateCAs(t *testing.T) {
 	want := map[string]resource.Part{
 		layout.CAFile: resource.PartBundle, layout.ClientCAFile: resource.PartCertificate, layout.CAKeyFile: resource.PartPrivateKey, layout.FrontProxyCAFile: resource.PartCertificate,
 		layout.SaKeyFile: resource.PartPrivateKey, layout.SaPublicFile: resource.PartPublicKey, layout.EtcdCAFile: resource.PartCertificate,
+		layout.EtcdProxyCAFile: resource.PartBundle,
 	}
 	for _, ca := range []string{"/etcd-ca", "/front-proxy-ca"} {
 		want[layout.RenewalDirectory+ca+".crt"], want[layout.RenewalDirectory+ca+".key"] = resource.PartOwn, resource.PartPrivateKey

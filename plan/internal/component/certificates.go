@@ -43,6 +43,7 @@ func CertificateTable() []certificateRow {
 		{layout.EtcdServerCert, OnEtcd, etcd, "%s", "", true, true, etcdServerNames},
 		{layout.EtcdPeerCert, OnEtcd, etcd, "%s", "", true, true, hostNames},
 		{layout.EtcdHealthCert, OnEtcd, etcd, inventory.EtcdUserHealth, "", false, true, nil},
+		{layout.EtcdProxyCert, OnEtcdProxy, etcd, inventory.EtcdUserHealth, "", false, true, nil},
 		// The backup certificate uses kinstall's own etcd user. That user has the root role, which
 		// snapshots and defragmentation require if etcd's access control is enabled.
 		{layout.EtcdBackupCert, OnEtcd, etcd, EtcdClient, "", false, true, nil},
@@ -93,8 +94,13 @@ func (c *Compiler) authorityTable() []authorityRow {
 			rows = append(rows, authorityRow{layout.SigningCAFile, OnControlPlane, layout.AuthorityKubernetes, resource.PartOwn})
 		}
 	}
+	etcdRoots := resource.PartCertificate
+	if len(c.store.Chain(layout.AuthorityEtcd)) > 0 { // HAProxy needs the chain up to the root
+		etcdRoots = resource.PartBundle
+	}
 	return append(rows, []authorityRow{
 		{layout.HAProxyCAFile, onBalanced(layout.HAProxyCAFile), layout.AuthorityKubernetes, rows[0].part},
+		{layout.EtcdProxyCAFile, OnEtcdProxy, layout.AuthorityEtcd, etcdRoots},
 		{layout.FrontProxyCAFile, OnControlPlane, layout.AuthorityFrontProxy, resource.PartCertificate},
 		{layout.SaKeyFile, OnControlPlane, layout.AuthorityServiceAccount, resource.PartPrivateKey},
 		{layout.SaPublicFile, OnControlPlane, layout.AuthorityServiceAccount, resource.PartPublicKey},

@@ -30,7 +30,7 @@ type accessRule struct {
 
 // confinedUnits maps each unit that runs a confined daemon to the daemon's name in the table.
 var confinedUnits = map[string]string{
-	layout.HaproxyUnit: "HAProxy", layout.LocalUnit: "HAProxy", layout.NginxUnit: "nginx", layout.KeepalivedUnit: "keepalived", layout.BirdUnit: "BIRD",
+	layout.HaproxyUnit: "HAProxy", layout.LocalUnit: "HAProxy", layout.EtcdProxyUnit: "HAProxy", layout.NginxUnit: "nginx", layout.KeepalivedUnit: "keepalived", layout.BirdUnit: "BIRD",
 }
 
 var (
@@ -147,7 +147,7 @@ func settingAccesses(service, line string) []access {
 	for i, p := range pathsIn(line) {
 		kind := "read"
 		switch directive, _, _ := strings.Cut(line, " "); {
-		case strings.Contains(line, " uri "+p):
+		case strings.Contains(line, " uri "+p), strings.Contains(line, " path "+p):
 			continue
 		case directive == "script" && i == 0, directive == "install":
 			kind = "execute"

@@ -51,13 +51,14 @@ func (c *Compiler) controlPlane(h inventory.Host) {
 		}
 	}
 	policies := c.apiServerPolicies(h)
+	proxyFiles, proxy := c.etcdProxy(h)
 	c.staticPod(h, staticPod{
 		name:    layout.APIServerPod,
 		release: layout.ReleaseAPIServer,
 		block:   &inv.APIServer,
 		cpu:     "250m",
 		args:    c.withIssuers(withNodeRestriction(settings(c.apiServerArgs(h), c.hardeningFlags(hardening.APIServer), policies.flags, inv.APIServer.Args, c.featureGates(inv.APIServerGates(), inv.APIServer.Args)))),
-		files:   append(c.credentials(h, append(c.apiAuthorityFiles(), layout.FrontProxyCAFile, layout.SaKeyFile, layout.SaPublicFile, layout.EtcdCAFile)...), policies.files...),
+		files:   slices.Concat(c.credentials(h, append(c.apiAuthorityFiles(), layout.FrontProxyCAFile, layout.SaKeyFile, layout.SaPublicFile, layout.EtcdCAFile)...), policies.files, proxyFiles),
 		alone:   policies.files,
 		mounted: policies.mounts,
 		writes:  policies.writes,
@@ -67,14 +68,14 @@ func (c *Compiler) controlPlane(h inventory.Host) {
 		// are allowed.
 		anonymous: anonymousAsk(inv),
 		rollout:   c.apiServerRollout(h),
-		after:     append(model.IDOf(model.Cluster, c.etcdGate()), policies.after...),
+		after:     slices.Concat(model.IDOf(model.Cluster, c.etcdGate()), policies.after, proxy),
 	})
 	c.staticPod(h, staticPod{
 		name:    layout.ControllerPod,
 		release: layout.ReleaseControllerManager,
 		block:   &inv.ControllerManager,
 		cpu:     "200m",
-		args:    settings(c.controllerManagerArgs(h), c.hardeningFlags(hardening.ControllerManager), inv.ControllerManager.Args, c.featureGates(nil, inv.ControllerManager.Args)),
+		args:    settings(c.controllerManagerArgs(h), c.leaseArgs(h, inv.ControllerManager.Args), c.hardeningFlags(hardening.ControllerManager), inv.ControllerManager.Args, c.featureGates(nil, inv.ControllerManager.Args)),
 		files: append(c.credentials(h, append(signing, layout.FrontProxyCAFile, layout.SaKeyFile, layout.ControllerCert)...),
 			c.kubeconfig(h, layout.ControllerConfig, own, userController, layout.ControllerCert)),
 		address:   probeAddress(h, inv.ControllerManager.Args),
@@ -89,7 +90,7 @@ func (c *Compiler) controlPlane(h inventory.Host) {
 		release: layout.ReleaseScheduler,
 		block:   &inv.Scheduler,
 		cpu:     "100m",
-		args:    settings(c.schedulerArgs(h), c.hardeningFlags(hardening.Scheduler), inv.Scheduler.Args, c.featureGates(nil, inv.Scheduler.Args)),
+		args:    settings(c.schedulerArgs(h), c.leaseArgs(h, inv.Scheduler.Args), c.hardeningFlags(hardening.Scheduler), inv.Scheduler.Args, c.featureGates(nil, inv.Scheduler.Args)),
 		files: append(c.credentials(h, layout.CAFile, layout.SchedulerCert),
 			c.kubeconfig(h, layout.SchedulerConfig, own, userScheduler, layout.SchedulerCert)),
 		address:   probeAddress(h, inv.Scheduler.Args),
@@ -228,6 +229,12 @@ func (c *Compiler) apiServerArgs(h inventory.Host) map[string]string {
 		// set for every type of load balancer, including an external one, so that switching the
 		// type restarts no API server.
 		args["shutdown-delay-duration"] = ShutdownDelay(inv).String()
+		// Now and then, a client is asked to use a new connection. Clients thus return to a server
+		// that has recovered, and leave the old process of a reloaded HAProxy.
+		args["goaway-chance"] = "0.001"
+	}
+	if OnEtcdProxy(inv, h) {
+		args["etcd-servers"] = "https://" + etcdProxyAddress
 	}
 	if inv.Kubelet.Certificates == inventory.CertificatesRotated {
 		args["enable-bootstrap-token-auth"] = "true"
@@ -346,6 +353,17 @@ func (c *Compiler) schedulerArgs(h inventory.Host) map[string]string {
 		"kubeconfig":                layout.SchedulerConfig,
 		"leader-elect":              "true",
 	}
+}
+
+// leaseArgs returns the flags with which a leader survives a failover between etcd members. By
+// default, it exits if it can't renew its Lease for 10 seconds. The durations depend on each other,
+// so the result is nil if the user's flags or configuration file may set one.
+func (c *Compiler) leaseArgs(h inventory.Host, user map[string]string) map[string]string {
+	const lease, renew = "leader-elect-lease-duration", "leader-elect-renew-deadline"
+	if !OnEtcdProxy(c.Inventory, h) || cmp.Or(user[lease], user[renew], user["leader-elect-retry-period"], user[inventory.SchedulerConfigFlag]) != "" {
+		return nil
+	}
+	return map[string]string{lease: "20s", renew: "15s"}
 }
 
 // healthzURL returns the URL of a control-plane component's health endpoint.

@@ -121,8 +121,8 @@ func (c *Compiler) etcdCluster() string {
 	return strings.Join(all, ",")
 }
 
-// etcdServers returns the sorted client URLs of all members. The API servers' etcd client balances
-// requests across them.
+// etcdServers returns the sorted client URLs of all members. etcd's client balances requests
+// across them.
 func (c *Compiler) etcdServers() string {
 	var all []string
 	for _, m := range c.Inventory.With(inventory.RoleEtcd) {

@@ -138,6 +138,9 @@ const (
 // DNSDeployment identifies the Deployment of the cluster DNS.
 var DNSDeployment = resource.Object{APIVersion: "apps/v1", Kind: "Deployment", Namespace: "kube-system", Name: "coredns"}.ID()
 
+// DNSDaemonSet identifies the DaemonSet that dns.per_node adds to the Deployment.
+var DNSDaemonSet = resource.Object{APIVersion: "apps/v1", Kind: "DaemonSet", Namespace: "kube-system", Name: "coredns-node"}.ID()
+
 // UsableGate is the ID of the final health check: pods start on every node, reach each other and
 // resolve names.
 var UsableGate = resource.Gate{Check: resource.Check{Kind: resource.CheckUsable}}.ID()
@@ -156,7 +159,7 @@ func (c *Compiler) usable() {
 				continue
 			}
 		case resource.Unit:
-			if s.Block == model.BlockEtcd || s.Block == model.BlockLoadBalancer {
+			if s.Block == model.BlockEtcd || s.Block == model.BlockLoadBalancer || r.Name == layout.EtcdProxyUnit {
 				continue
 			}
 		case resource.Node:

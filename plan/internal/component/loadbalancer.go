@@ -141,14 +141,9 @@ func onBalanced(credential string) Condition {
 
 // upstream is the template data for a balancer's configuration files.
 type upstream struct {
-	Servers []upstreamServer
+	failover
 	Listen  []upstreamListen
 	Timeout string // for idle connections, such as "1h"
-	// These fields configure the health checks: the CA that verifies API servers, the time between
-	// checks, and the HTTP status that means ready.
-	Authority string
-	Interval  string
-	Ready     string
 	// Services are the user's additional listeners.
 	Services []service
 }
@@ -233,9 +228,8 @@ func (c *Compiler) loadBalancer(h inventory.Host) {
 func (c *Compiler) upstream(b BalancerKind, h inventory.Host) upstream {
 	inv := c.Inventory
 	lb := inv.LoadBalancer
-	data := upstream{
-		Timeout: duration(lb.Timeout), Authority: layout.HAProxyCAFile, Interval: duration(CheckInterval(inv)), Ready: "200",
-	}
+	data := upstream{failover: newFailover(lb.Port, CheckInterval(inv), serverGrace, serverHold), Timeout: duration(lb.Timeout)}
+	data.CAFile, data.Ready, data.Neighbors = layout.HAProxyCAFile, "200", c.neighbors(h)
 	if !anonymousAsk(inv) {
 		data.Ready = "401" // without anonymous access, the API server answers every health check with 401
 	}
@@ -329,9 +323,8 @@ func CheckInterval(inv *inventory.Inventory) time.Duration {
 }
 
 // ShutdownDelay returns how long a terminating API server keeps serving while it reports that it is
-// not ready. A load balancer needs two failed checks to stop using the server. The first check
-// happens within CheckInterval, and the next one follows 0.5 seconds later. The rest of the delay
-// is a safety margin.
+// not ready. HAProxy notices that within CheckInterval, and stops using the server within another
+// statePoll. The rest of the delay is a safety margin.
 func ShutdownDelay(inv *inventory.Inventory) time.Duration {
 	return CheckInterval(inv) + 2*time.Second
 }

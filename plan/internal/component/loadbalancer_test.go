@@ -172,7 +172,7 @@ func TestBalancerDrainsWithoutAnonymousHealthChecks(t *testing.T) {
 				t.Errorf("%s: %d balancers are told, want %d", s.ID(), len(s.Rollout.Drains), want)
 			}
 			for _, d := range s.Rollout.Drains {
-				if !strings.Contains(string(d.Without), " check-sni "+s.Host+" disabled\n") || !strings.Contains(string(d.Without), "expect status 401 ") {
+				if !strings.Contains(string(d.Without), "/"+s.Host+` HTTP/1.0\r\n\r\n" disabled`) || !strings.Contains(string(d.Without), "expect status 401\n") {
 					t.Errorf("%s: it is told\n%s", s.ID(), d.Without)
 				}
 			}

@@ -187,21 +187,6 @@ func indented(text, indent string) string {
 	return b.String()
 }
 
-// The spread function distributes a Deployment's pods across the values of the given node labels.
-// The constraints are preferences and never block scheduling.
-func spread(deployment object, labels []string) {
-	var constraints []any
-	for _, label := range labels {
-		constraints = append(constraints, map[string]any{
-			"maxSkew": 1, "topologyKey": label, "whenUnsatisfiable": "ScheduleAnyway",
-			"labelSelector": deployment.at("spec", "selector"),
-		})
-	}
-	if len(constraints) > 0 {
-		deployment.set(constraints, "spec", "template", "spec", "topologySpreadConstraints")
-	}
-}
-
 // dns adds CoreDNS.
 func (c *Compiler) dns() {
 	inv := c.Inventory
@@ -238,23 +223,28 @@ func (c *Compiler) dns() {
 				// API servers reject this Service until they are configured for dual-stack.
 				conditional = true
 			}
-		case "Deployment":
-			replicas := DNSReplicas(inv)
-			o.set(replicas, "spec", "replicas")
-			o.set(configMap, "spec", "template", "spec", "volumes", 0, "configMap", "name")
-			if replicas == 1 || inv.DNS.Extended() { // keep each pod until its successor is ready
-				o.set(0, "spec", "strategy", "rollingUpdate", "maxUnavailable")
+			if inv.DNS.PerNode {
+				o.set("PreferSameNode", "spec", "trafficDistribution")
+				// API servers reject this value until they are upgraded from 1.33.
+				conditional = conditional || inventory.MinorOf(inv.Cluster.Version) == "1.34"
 			}
-			separateDNSPods(inv, o, replicas)
-			spread(o, inv.DNS.Spread)
+		case "Deployment":
+			o.set(DNSReplicas(inv), "spec", "replicas")
+			o.set(configMap, "spec", "template", "spec", "volumes", 0, "configMap", "name")
+			limitDNSRollout(inv, o)
+			placeDNSPods(inv, o)
 			tolerateUninitializedNodes(inv, o)
 			o.set(c.reference(layout.ReleaseCoreDNS), "spec", "template", "spec", "containers", 0, "image")
 			// The Deployment comes last, because its pods need the other objects and the image on
 			// every node.
-			after = append(before, ready...)
+			after = slices.Concat(before, ready, drainsBeforeDNS(inv))
 		}
 		r := o.resource()
 		r.Conditional = conditional
 		before = append(before, c.Add(model.Cluster, r, after))
+		if inv.DNS.PerNode && r.ID() == DNSDeployment {
+			// The Deployment tests the user's Corefile first. If it is rolled back, the DaemonSet stays as it is.
+			c.Add(model.Cluster, c.dnsOnEachNode(r), before, ready)
+		}
 	}
 }

@@ -16,6 +16,7 @@ var oomScores = map[string]int{
 	layout.BirdUnit:       -999,
 	layout.CRIDockerdUnit: -999,
 	layout.DockerUnit:     -500, // the value in Docker's own unit; Docker sets each container's score itself
+	layout.EtcdProxyUnit:  -999,
 	layout.FlannelUnit:    -999,
 	layout.HaproxyUnit:    -999,
 	layout.KeepalivedUnit: -999,

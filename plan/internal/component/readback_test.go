@@ -425,7 +425,7 @@ func lines(content []byte, form string) error {
 func parseUnit(content []byte) error {
 	sections := map[string]map[string]bool{
 		"Unit": {"Description": true, "Documentation": true, "After": true, "Wants": true, "Before": true, "StartLimitIntervalSec": true, "Requires": true, "PartOf": true},
-		"Service": {"Type": true, "ExecStart": true, "ExecStartPre": true, "ExecStopPost": true, "Environment": true, "ExecReload": true, "RuntimeDirectory": true, "Delegate": true, "KillMode": true, "Restart": true, "RestartSec": true, "TasksMax": true, "TimeoutStartSec": true, "Nice": true, "IOSchedulingClass": true, "EnvironmentFile": true, "NoNewPrivileges": true, "ProtectSystem": true, "RemainAfterExit": true, "SuccessExitStatus": true,
+		"Service": {"Type": true, "ExecStart": true, "ExecStartPre": true, "ExecStopPost": true, "Environment": true, "ExecReload": true, "RuntimeDirectory": true, "Delegate": true, "KillMode": true, "Restart": true, "RestartSec": true, "TasksMax": true, "TimeoutStartSec": true, "TimeoutStopSec": true, "Nice": true, "IOSchedulingClass": true, "EnvironmentFile": true, "NoNewPrivileges": true, "ProtectSystem": true, "RemainAfterExit": true, "SuccessExitStatus": true,
 			"User": true, "Group": true, "LoadCredential": true, "SyslogIdentifier": true, "SyslogLevel": true, "LogLevelMax": true, "OOMScoreAdjust": true},
 		"Install": {"WantedBy": true},
 	}
@@ -482,10 +482,10 @@ func parseNginx(content []byte) error {
 }
 
 // parseHAProxy checks that every line is in a known section and starts with a keyword. It rejects
-// quotes, backslashes, variables and trailing comments, which HAProxy would interpret.
+// stray quotes, backslashes, variables and trailing comments, which HAProxy would interpret.
 func parseHAProxy(content []byte) error {
-	section := regexp.MustCompile(`^(global|defaults kinstall|(frontend|backend) (kinstall-apiserver|listen-[a-z0-9-]+) from kinstall)$`)
-	statement := regexp.MustCompile(`^    [a-z][a-z_-]*( [A-Za-z0-9_./:@+*\[\]-]+)*$`)
+	section := regexp.MustCompile(`^(global|defaults kinstall(-checks)?|(frontend|backend) (kinstall|listen)-[a-z0-9.-]+ from kinstall(-checks)?)$`)
+	statement := regexp.MustCompile(`^    [a-z][a-z_-]*( [\w./:@+*\[\](){},!|%-]+| "[\w./ %-]+(\\r\\n)*")*$`)
 	open := false
 	for line := range strings.Lines(string(content)) {
 		line = strings.TrimSuffix(line, "\n")

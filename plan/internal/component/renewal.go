@@ -43,6 +43,7 @@ func (c *Compiler) renewalCAs() []renewalCA {
 var renewalReaders = map[string]string{
 	layout.EtcdServerCert: "copied", layout.EtcdPeerCert: "copied",
 	layout.ControllerCert: "mounted", layout.SchedulerCert: "mounted",
+	layout.EtcdProxyCert:     "proxy",
 	layout.FlannelEtcdCert:   layout.FlannelUnit,
 	layout.KubeletClientPair: layout.KubeletUnit, layout.KubeletServingPair: layout.KubeletUnit,
 }
@@ -64,7 +65,7 @@ func (c *Compiler) renewal() {
 	}
 	script := NewFile(layout.RenewalScript, c.Templates.Render(layout.RenewalScript[1:], map[string]any{
 		"Directory": layout.RenewalDirectory, "CAs": cas, "APICA": layout.CAFile, "Signer": renewalSigner, "State": fact.StatePath,
-		"Client": client, "ClientKey": layout.KeyFile(client), "EtcdCopies": layout.EtcdCopies, "Kubeconfig": layout.KubeletKubeconfig,
+		"Client": client, "ClientKey": layout.KeyFile(client), "EtcdCopies": layout.EtcdCopies, "ProxySocket": layout.EtcdProxySocket, "Kubeconfig": layout.KubeletKubeconfig,
 		// The hosts renew long before an apply would, so that a plan is empty unless they fail.
 		"Validity": int64(validity.Seconds()), "Due": int64((validity + overdue).Seconds() / 2), "Overdue": int64(overdue.Seconds()),
 	}))

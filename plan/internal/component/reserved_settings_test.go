@@ -44,14 +44,14 @@ func TestReservedFlagsCannotBeOverridden(t *testing.T) {
 	p := plantest.Compile(t, plantest.Dual(inv))
 	overridable := map[string][]string{
 		"api_server": {
-			"enable-admission-plugins", "kubelet-preferred-address-types", "shutdown-delay-duration", "shutdown-watch-termination-grace-period",
+			"enable-admission-plugins", "goaway-chance", "kubelet-preferred-address-types", "shutdown-delay-duration", "shutdown-watch-termination-grace-period",
 			// The user may override the hardening flags.
 			"audit-log-maxage", "audit-log-maxbackup", "audit-log-maxsize", "audit-log-path", "audit-policy-file", "authentication-config",
 			"profiling", "service-account-extend-token-expiration", "tls-cipher-suites",
 		},
 		// The user may override bind-address, because the probes then use the same address.
-		"controller_manager": {"bind-address", "controllers", "profiling"},
-		"scheduler":          {"bind-address", "profiling"},
+		"controller_manager": {"bind-address", "controllers", "leader-elect-lease-duration", "leader-elect-renew-deadline", "profiling"},
+		"scheduler":          {"bind-address", "leader-elect-lease-duration", "leader-elect-renew-deadline", "profiling"},
 		"kubelet":            nil,
 		"etcd":               {"feature-gates", "watch-progress-notify-interval"},
 	}

@@ -19,6 +19,7 @@ const kubeletsTitle = "kubelets"
 // run the same component, the program field names that component.
 var groupTitles = []struct{ name, title, program string }{
 	{model.GroupEtcd, "etcd's members", ""},
+	{model.GroupEtcdProxies, "etcd proxies", ""},
 	{model.GroupAPIServers, "API servers", ""},
 	{model.GroupControllers, "controller managers, schedulers", ""},
 	{model.GroupBalancers, "load balancers", ""},

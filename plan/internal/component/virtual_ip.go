@@ -3,6 +3,7 @@ package component
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
@@ -38,7 +39,7 @@ func (c *Compiler) virtualAddress(h inventory.Host, b BalancerKind) {
 
 	script := c.script(h.Name, layout.KeepalivedScript, map[string]any{
 		"Own": h.Address.String(), "InterfaceFile": layout.KeepalivedInterface,
-		"Connect": fmt.Sprintf(": </dev/tcp/127.0.0.1/%d", lb.Port),
+		"Port": lb.Port, "HAProxy": b.Kind == inventory.BalancerHAProxy, "StateAddress": layout.ProxyStateAddress,
 	})
 	dropIn := c.dropIn(h.Name, layout.KeepalivedUnit, "kinstall.conf", "keepalived.conf", map[string]any{"Script": layout.KeepalivedScript})
 
@@ -66,6 +67,30 @@ func (c *Compiler) virtualAddress(h inventory.Host, b BalancerKind) {
 	inputs, reload = append(inputs, config), append(reload, config.ID())
 	c.addService(h.Name, resource.Unit{Name: layout.KeepalivedUnit, Inputs: inputs, ReloadOn: reload, Allowed: resource.Allowed{Booleans: []string{"keepalived_connect_any"}}},
 		c.virtualAddressRollout(h), model.InputSteps(h.Name, inputs), model.IDOf(h.Name, resource.Unit{Name: b.Unit}))
+}
+
+// neighbors returns the other load balancers and API servers, if a host can hold the virtual IP.
+//
+// A host that reaches none of them hears no VRRP advertisements either, and would claim the virtual
+// IP although it can serve no request. Unready API servers alone are no reason to give up the address,
+// because all hosts would then do so.
+func (c *Compiler) neighbors(h inventory.Host) []upstreamServer {
+	inv := c.Inventory
+	if !OnVirtualAddress(inv, h) {
+		return nil
+	}
+	var all []upstreamServer
+	for _, other := range inv.Hosts {
+		switch {
+		case other.Name == h.Name:
+		case inv.Balances(other.Name):
+			all = append(all, upstreamServer{Name: other.Name, Address: HostPort(other.Address, inv.LoadBalancer.Port)})
+		case other.Has(inventory.RoleMaster):
+			all = append(all, upstreamServer{Name: other.Name, Address: HostPort(other.Address, layout.APIServerPort)})
+		}
+	}
+	slices.SortFunc(all, func(a, b upstreamServer) int { return strings.Compare(a.Name, b.Name) })
+	return all
 }
 
 // balancers returns the load balancer's hosts, in the order in which the load_balancer block lists

@@ -76,6 +76,9 @@ func TestEtcdMembershipChangeRestartsNoOtherMember(t *testing.T) {
 		old, next := plantest.WithMembers(t, a, tt.old...), plantest.WithMembers(t, a, tt.new...)
 		observed := plantest.Becomes(t, a, old, next)
 		for _, item := range next.Diff(observed).Items {
+			if strings.Contains(string(item.Step.ID()), "kinstall-etcd") { // the API server's proxy
+				continue
+			}
 			if id := item.Step.ID(); item.Change.Changes() && id.Kind() != resource.KindEtcdBackup && strings.HasPrefix(string(id), "shaolin/") && strings.Contains(string(id), "etcd") {
 				t.Errorf("%v to %v: %s %s", tt.old, tt.new, item.Change.Action, id)
 			}

@@ -16,9 +16,9 @@ import (
 )
 
 // leaderElection is how long the controller manager or the scheduler may need after a start to
-// elect a leader. A new process waits 15 seconds before it takes over the Lease of the previous
-// leader.
-const leaderElection = 45 * time.Second
+// elect a leader. A new process waits up to 20 seconds before it takes over the Lease of the
+// previous leader.
+const leaderElection = 50 * time.Second
 
 // defaultRBAC reports missing or incomplete default roles and bindings, and plans the restart of
 // one API server to repair them. An API server restores these objects when it starts. kinstall

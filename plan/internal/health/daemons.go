@@ -13,21 +13,21 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// HungDaemonsQuery is the name of the query that probes a node's kubelet and kube-proxy.
+// HungDaemonsQuery is the name of the query that probes a node's kubelet, kube-proxy and etcd proxy.
 const HungDaemonsQuery = "hung-daemons"
 
 //go:embed hung_daemons.sh
 var hungDaemonsScript string
 
 func hungDaemonsQuery(inv *inventory.Inventory) fact.Query {
-	args := []string{layout.KubeletUnit, "127.0.0.1/10248"}
+	args := []string{layout.KubeletUnit, "127.0.0.1/10248", layout.EtcdProxyUnit, fmt.Sprintf("%s/%d", layout.ProxyStateAddress, layout.EtcdProxyPort)}
 	if u, err := url.Parse(component.ProxyHealthz(inv)); err == nil && u.Port() != "" {
 		args = append(args, layout.KubeProxyUnit, u.Hostname()+"/"+u.Port())
 	}
 	return fact.Query{Kind: fact.KindCondition, Name: HungDaemonsQuery, Script: hungDaemonsScript, Args: args}
 }
 
-// daemons restarts each kubelet and kube-proxy that runs, but does not work.
+// daemons restarts each kubelet, kube-proxy and etcd proxy that runs, but does not work.
 func (j *judge) daemons() {
 	for _, host := range j.Plan.HostNames {
 		facts := j.Observed.Facts(host)

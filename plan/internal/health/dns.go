@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -125,14 +126,19 @@ func (j *judge) coreDNS() {
 
 // restartDNS reports a defect that new CoreDNS pods don't have, and plans their restart.
 func (j *judge) restartDNS(code, summary, gain string) {
+	reason, workloads := "restart: its pods need "+gain, "deployment coredns"
+	if j.Plan.Inventory.DNS.PerNode {
+		workloads = "deployment/coredns daemonset/coredns-node"
+	}
 	// A rolling restart stops one pod first, so it is only safe if a new pod would start.
 	if len(j.found.Webhooks)+len(j.found.RBAC)+len(j.found.Controllers)+len(j.found.Sandboxes)+len(RepairedHosts(j.Health, resource.LayersRepair)) == 0 {
-		if item := j.restart(model.NewStepID(model.Cluster, component.DNSDeployment), "restart: its pods need "+gain); item != nil {
+		if item := j.restart(model.NewStepID(model.Cluster, component.DNSDeployment), reason); item != nil {
+			item = cmp.Or(j.restart(model.NewStepID(model.Cluster, component.DNSDaemonSet), reason), item)
 			j.reportRepair(code, model.Cluster, summary, item, "restarts CoreDNS, which gives it "+gain)
 			return
 		}
 	}
-	j.report(code, model.Cluster, summary, "when new pods can start, restart CoreDNS to give it "+gain+": `kubectl -n kube-system rollout restart deployment coredns`")
+	j.report(code, model.Cluster, summary, "when new pods can start, restart CoreDNS to give it "+gain+": `kubectl -n kube-system rollout restart "+workloads+"`")
 }
 
 // firstChanged returns the first of these objects that the delta changes, or nil.

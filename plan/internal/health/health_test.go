@@ -215,3 +215,34 @@ func TestStalledKubeletAfterRestartOfEtcd(t *testing.T) {
 		}
 	}
 }
+
+func TestDNSPerNode(t *testing.T) {
+	inv := plantest.Load(t, "lab")
+	inv.DNS.PerNode = true
+	p := plantest.Compile(t, inv)
+	unready := func(c *healthCase) {
+		c.put(plan.Cluster, fact.KindPods, plan.DNSPods, []fact.ClusterPod{{Name: "a", Template: "1", Ready: true}, {Name: "b", Node: "huashan", Trouble: "crashes"}})
+	}
+	for name, tc := range map[string]struct {
+		setup                 func(*healthCase)
+		deployment, daemonSet resource.Action
+	}{
+		"healthy":              {func(*healthCase) {}, resource.NoOp, resource.NoOp},
+		"a node's pod crashes": {unready, resource.NoOp, resource.Verify},
+		"the pod's node is down": {func(c *healthCase) {
+			unready(c)
+			c.put(plan.Cluster, fact.KindNode, "huashan", fact.Node{Exists: true})
+		}, resource.NoOp, resource.NoOp},
+		"rejected credentials": {func(c *healthCase) { c.health.DNSRejected = []fact.RejectedPod{{Name: "b", Node: "huashan"}} }, resource.Restart, resource.Restart},
+	} {
+		c := &healthCase{plan: p, o: plantest.SeenCluster(p)}
+		c.put(plan.Cluster, fact.KindNode, "huashan", fact.Node{Exists: true, Ready: true})
+		tc.setup(c)
+		items := plantest.ItemsOf(c.delta())
+		for id, want := range map[resource.ID]resource.Action{component.DNSDeployment: tc.deployment, component.DNSDaemonSet: tc.daemonSet} {
+			if got := items[plan.NewStepID(plan.Cluster, id)].Change.Action; got != want {
+				t.Errorf("%s: %s: got %s, want %s", name, id, got, want)
+			}
+		}
+	}
+}

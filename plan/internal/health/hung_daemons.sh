@@ -3,7 +3,7 @@
 installed && has bash || exit
 while [ $# -gt 0 ]; do
 	{
-		timeout 10 bash -c 'exec 3<>"/dev/tcp/$0" && printf "GET /healthz HTTP/1.0\r\n\r\n" >&3 && read -r line <&3' "$2"
+		timeout "${health_timeout:-10}" bash -c 'exec 3<>"/dev/tcp/$0" && printf "GET /healthz HTTP/1.0\r\n\r\n" >&3 && read -r line <&3' "$2"
 		if [ $? = 124 ]; then echo "$1"; fi
 	} &
 	shift 2

@@ -61,7 +61,7 @@ func PodPeer(cluster fact.Set, host string) string {
 
 // Unusable is a failure that keeps pods from working.
 type Unusable struct {
-	Step model.StepID // the node, or the cluster DNS Deployment
+	Step model.StepID // the node, or a workload of cluster DNS
 	Text string
 	Hint string
 	Code string // see model.Problem
@@ -183,11 +183,30 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 		}
 		all = append(all, Unusable{Code: "dns-not-ready", Step: model.NewStepID(model.Cluster, component.DNSDeployment), Text: text, Hint: hint})
 	}
+	if available && len(all) == 0 && inv.DNS.PerNode { // any other failure may be the cause
+		all = unreadyNodeDNS(o, dns)
+	}
 	if pod, stuck := stuckRollout(dns); stuck && available {
+		ready := "its old pods"
+		if !slices.ContainsFunc(dns, func(p fact.ClusterPod) bool { return p.Ready && p.Template != "" }) {
+			ready = "the pods of its DaemonSet"
+		}
 		all = append(all, Unusable{Code: "dns-rollout-stuck", Step: model.NewStepID(model.Cluster, component.DNSDeployment),
-			Text: "only its old pods are ready: " + pod.Name + ": " + cmp.Or(pod.Trouble, "not ready yet"), Hint: fact.Hint(pod.Trouble)})
+			Text: "only " + ready + " are ready: " + pod.Name + ": " + cmp.Or(pod.Trouble, "not ready yet"), Hint: fact.Hint(pod.Trouble)})
 	}
 	return all
+}
+
+// unreadyNodeDNS reports the first pod of CoreDNS's DaemonSet that is not ready, although its node is.
+func unreadyNodeDNS(o model.Observed, pods []fact.ClusterPod) []Unusable {
+	for _, pod := range pods {
+		host, asked := o.Hosts[pod.Node]
+		if node, _ := o.Cluster.Node(pod.Node); !pod.Ready && pod.Template == "" && asked && host.Err == nil && node.Ready {
+			return []Unusable{{Code: "dns-not-ready", Step: model.NewStepID(model.Cluster, component.DNSDaemonSet),
+				Text: fmt.Sprintf("pod %s on %s: %s", pod.Name, pod.Node, cmp.Or(pod.Trouble, "not ready yet")), Hint: fact.Hint(pod.Trouble)}}
+		}
+	}
+	return nil
 }
 
 // apiHasSettled reports whether the API servers are known to have run for long enough that their
@@ -205,10 +224,10 @@ func apiHasSettled(inv *inventory.Inventory, o model.Observed) (settled bool) {
 }
 
 // stuckRollout returns a pod whose template has no ready pod. If other pods are ready, they are
-// from before a change of the Deployment.
+// from before a change of the Deployment, or belong to the DaemonSet.
 func stuckRollout(pods []fact.ClusterPod) (fact.ClusterPod, bool) {
 	for _, pod := range pods {
-		if !slices.ContainsFunc(pods, func(other fact.ClusterPod) bool { return other.Ready && other.Template == pod.Template }) {
+		if pod.Template != "" && !slices.ContainsFunc(pods, func(other fact.ClusterPod) bool { return other.Ready && other.Template == pod.Template }) {
 			return pod, true
 		}
 	}

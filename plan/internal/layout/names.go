@@ -23,6 +23,7 @@ func AuthorityNames() []string {
 // Ports that kinstall's components listen on.
 const (
 	APIServerPort  = inventory.APIPort
+	EtcdProxyPort  = 2378
 	EtcdClientPort = 2379
 	EtcdPeerPort   = 2380
 	KubeletPort    = 10250
@@ -30,6 +31,10 @@ const (
 	ControllerPort = 10257
 	SchedulerPort  = 10259
 )
+
+// ProxyStateAddress is where each of kinstall's HAProxy instances reports the state of its servers.
+// It uses the same port there as for its clients, so it needs no other free port.
+const ProxyStateAddress = "127.0.0.2"
 
 // FlannelPort is the UDP port of flannel's VXLAN, which is the Linux default.
 const FlannelPort = 8472

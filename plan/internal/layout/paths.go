@@ -87,6 +87,15 @@ const (
 // /etc/kubernetes.
 const HAProxyCAFile = "/etc/haproxy/kinstall-ca.crt"
 
+// The files of the proxy between an API server and etcd. Only its health checks use the certificates.
+const (
+	EtcdProxyConfig = "/etc/haproxy/kinstall-etcd.cfg"
+	EtcdProxyCAFile = "/etc/haproxy/kinstall-etcd-ca.crt"
+	EtcdProxyCert   = "/etc/haproxy/kinstall-etcd-client.crt"
+	EtcdProxyPair   = "/etc/haproxy/kinstall-etcd-client.pem" // the certificate and its key, while the proxy runs
+	EtcdProxySocket = "/run/kinstall-etcd-proxy/admin.sock"
+)
+
 // KeyFile returns the path of a certificate's private key, which is NAME.key for NAME.crt. A
 // certificate file with any other suffix contains its own key, so KeyFile returns that path
 // unchanged.

@@ -30,10 +30,11 @@ const EtcdUnit = "unit:" + EtcdService
 // EtcdService is the name of etcd's systemd unit.
 const EtcdService = "etcd.service"
 
-// The units of HAProxy and of a node's local load balancer.
+// The units of HAProxy, of a node's local load balancer, and of an API server's proxy for etcd.
 const (
-	HaproxyUnit = "haproxy.service"
-	LocalUnit   = "kinstall-balancer.service"
+	HaproxyUnit   = "haproxy.service"
+	LocalUnit     = "kinstall-balancer.service"
+	EtcdProxyUnit = "kinstall-etcd-proxy.service"
 )
 
 // The kubelet.

@@ -53,6 +53,7 @@ func (d Drain) InEffect(o Observed) bool {
 // The rolling update groups, in the order in which a plan lists them.
 const (
 	GroupEtcd                 = "etcd"
+	GroupEtcdProxies          = "etcd-proxy"
 	GroupAPIServers           = "apiserver"
 	GroupControllers          = "controllers"
 	GroupBalancers            = "balancer"

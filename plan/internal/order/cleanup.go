@@ -73,7 +73,10 @@ func (g *Graph) deleteLast() {
 		if id.Kind() == resource.KindObject { // also wait for the add-ons, because one of them may replace the object, such as CoreDNS
 			g.Wait(id, addonGates...)
 		}
-		if !isProgram(item) {
+		switch proxy := model.NewStepID(host, layout.UnitID(layout.EtcdProxyUnit)); {
+		case id == model.ServerStep(host) && slices.Contains(programs[host], proxy): // the API server needs its proxy until it exits
+			g.Wait(proxy, id)
+		case !isProgram(item):
 			g.Wait(id, programs[host]...)
 		}
 		if model.Describe(item.Step.Resource.ID()).Remade { // delete DaemonSets first, because their pods would recreate this resource

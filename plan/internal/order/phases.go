@@ -92,8 +92,8 @@ var (
 		Kinds:  []resource.Kind{resource.KindInterimRoutes},
 	}
 	phaseControlPlane = &Phase{
-		Title: "control plane", Name: "masters", Changes: "control-plane kubelets, API servers, then controller managers and schedulers", Check: "`/readyz` of each API server",
-		Groups: []string{model.GroupControlPlaneKubelets, model.GroupAPIServers, model.GroupControllers},
+		Title: "control plane", Name: "masters", Changes: "control-plane kubelets, etcd proxies, API servers, then controller managers and schedulers", Check: "`/readyz` of each API server",
+		Groups: []string{model.GroupControlPlaneKubelets, model.GroupEtcdProxies, model.GroupAPIServers, model.GroupControllers},
 		Gates:  []resource.CheckKind{resource.CheckAPIServer},
 		Kinds:  []resource.Kind{resource.KindEncryptionConfig, resource.KindEncryptionStage, resource.KindRewrite},
 	}
@@ -104,7 +104,7 @@ var (
 	}
 	PhaseServers = &Phase{
 		Title: "API servers", Name: "masters", Changes: "load balancers, then API servers, which get no new connections during their update", Check: "`/readyz` of each API server and of the cluster's endpoint",
-		Groups:   append([]string{model.GroupAPIServers}, PhaseBalancers.Groups...),
+		Groups:   append([]string{model.GroupEtcdProxies, model.GroupAPIServers}, PhaseBalancers.Groups...),
 		Gates:    append([]resource.CheckKind{resource.CheckAPIServer}, PhaseBalancers.Gates...),
 		Kinds:    phaseControlPlane.Kinds,
 		upgrades: []resource.ID{layout.PodID(layout.APIServerPod)}, hosts: controlPlaneNodes,

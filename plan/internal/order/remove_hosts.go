@@ -48,10 +48,9 @@ func (g *Graph) removeHosts() {
 	}
 }
 
-// leavesOneDNSPod reports whether a step may scale CoreDNS down to one replica. A drain can't evict
-// that replica without an outage, but it can move two replicas one after the other.
-func (g *Graph) leavesOneDNSPod(s *model.Step) bool {
-	return s.Resource.ID() == component.DNSDeployment && component.DNSReplicas(g.Plan.Inventory) == 1
+// movesDNSPods reports whether a step may adapt CoreDNS to the nodes that remain.
+func (g *Graph) movesDNSPods(s *model.Step) bool {
+	return s.Resource.ID() == component.DNSDeployment && component.DNSFollowsDrains(g.Plan.Inventory)
 }
 
 // independent returns the steps of the first list that don't depend, even indirectly, on
@@ -104,7 +103,7 @@ func (g *Graph) removeHost(l model.Departure, elsewhere []model.StepID) (stopped
 		change, _ := drain.Diff(g.Observed.Cluster) // can't fail: the node was observed
 		drained := g.Add(model.Cluster, drain, change, nil)
 		for i := range g.Items {
-			if item := &g.Items[i]; item.Change.Changes() && (g.LeadsToPods(*item.Step) || g.leavesOneDNSPod(item.Step)) {
+			if item := &g.Items[i]; item.Change.Changes() && (g.LeadsToPods(*item.Step) || g.movesDNSPods(item.Step)) {
 				g.Wait(item.Step.ID(), drained)
 			}
 		}

@@ -30,13 +30,13 @@ func TestPreflightCAExpiry(t *testing.T) {
 		{name: "long before", left: 31 * day},
 		{name: "at the window", left: 30 * day},
 		{name: "expires soon", left: 12*day + time.Hour, want: []string{
-			`(operator): the CA "etcd" expires on 2026-01-13, in 12 days, and with it the certificates that it signed: apiserver-etcd-client.crt, etcd/backup-client.crt, etcd/healthcheck-client.crt, etcd/peer.crt, etcd/server.crt`}},
+			`(operator): the CA "etcd" expires on 2026-01-13, in 12 days, and with it the certificates that it signed: /etc/haproxy/kinstall-etcd-client.crt, apiserver-etcd-client.crt, etcd/backup-client.crt, etcd/healthcheck-client.crt, etcd/peer.crt, etcd/server.crt`}},
 		{name: "for one host", left: 12*day + time.Hour, limit: []string{"huashan"}, want: []string{
-			`(operator): the CA "etcd" expires on 2026-01-13, in 12 days, and with it the certificates that it signed: apiserver-etcd-client.crt, etcd/backup-client.crt, etcd/healthcheck-client.crt, etcd/peer.crt, etcd/server.crt`}},
+			`(operator): the CA "etcd" expires on 2026-01-13, in 12 days, and with it the certificates that it signed: /etc/haproxy/kinstall-etcd-client.crt, apiserver-etcd-client.crt, etcd/backup-client.crt, etcd/healthcheck-client.crt, etcd/peer.crt, etcd/server.crt`}},
 		{name: "expired", left: -2 * day, want: []string{
-			`(operator): the CA "etcd" expired on 2025-12-30, 2 days ago, and with it the certificates that it signed: apiserver-etcd-client.crt, etcd/backup-client.crt, etcd/healthcheck-client.crt, etcd/peer.crt, etcd/server.crt`}},
+			`(operator): the CA "etcd" expired on 2025-12-30, 2 days ago, and with it the certificates that it signed: /etc/haproxy/kinstall-etcd-client.crt, apiserver-etcd-client.crt, etcd/backup-client.crt, etcd/healthcheck-client.crt, etcd/peer.crt, etcd/server.crt`}},
 		{name: "by a clock that is behind", left: 30*day + time.Second, skew: -2 * time.Second, want: []string{
-			`(operator): the CA "etcd" expires on 2026-01-31, in 29 days, and with it the certificates that it signed: apiserver-etcd-client.crt, etcd/backup-client.crt, etcd/healthcheck-client.crt, etcd/peer.crt, etcd/server.crt`}},
+			`(operator): the CA "etcd" expires on 2026-01-31, in 29 days, and with it the certificates that it signed: /etc/haproxy/kinstall-etcd-client.crt, apiserver-etcd-client.crt, etcd/backup-client.crt, etcd/healthcheck-client.crt, etcd/peer.crt, etcd/server.crt`}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			inv := plantest.Load(t, "lab")

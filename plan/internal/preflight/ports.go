@@ -13,8 +13,8 @@ import (
 
 // CheckPorts reports required ports that another process uses. Before the first apply, it checks
 // all ports. On an installed host, it checks only the ports that the inventory can change: those of
-// the load balancer and of exposed metrics. A load balancer that can't bind a new port would
-// silently keep its old configuration.
+// the load balancer, the etcd proxy and exposed metrics. A load balancer that can't bind a new port
+// would silently keep its old configuration.
 func CheckPorts(inv *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
 	balancing := map[int]string{}
 	balancerPorts(balancing, inv, host)
@@ -23,6 +23,9 @@ func CheckPorts(inv *inventory.Inventory, host inventory.Host, o model.Observati
 	first := len(o.Facts.Host.State.Resources) == 0
 	if first {
 		componentPorts(need, inv, host)
+	}
+	if config, _ := o.Facts.File(layout.EtcdProxyConfig); component.OnEtcdProxy(inv, host) && (!config.Exists || o.Facts.Host.Listening[layout.EtcdProxyPort] != "haproxy") {
+		need[layout.EtcdProxyPort] = "the etcd proxy"
 	}
 	component.AddMetricsPorts(need, inv, host, o.Facts.Host.Listening, !first)
 	var problems []model.Problem

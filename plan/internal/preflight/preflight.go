@@ -21,7 +21,7 @@ var checks = []Check{
 	ByInventory(CheckSystem), ByInventory(CheckHostname), ByInventory(CheckSSH), ByInventory(CheckAddress), ByInventory(CheckInterface),
 	ByInventory(checkDisk), ByInventory(CheckPorts), ByInventory(CheckNginxSite), ByInventory(CheckOwner), ByInventory(CheckRuntime), ByInventory(CheckKernel),
 	ByInventory(CheckOpenVSwitch), ByInventory(checkUDPPorts), CheckLink, ByInventory(CheckMTU), checkPath, ByInventory(checkDuplicate),
-	checkAddresses, checkOverrides, checkPackages,
+	checkAddresses, checkOverrides, checkPackages, checkHAProxy,
 	ByInventory(checkCgroups), checkContainerdImport, ByInventory(checkMemory), ByInventory(checkSource),
 }
 

@@ -185,7 +185,7 @@ func (b *builder) podCheck(h inventory.Host, batch []string) *resource.Gate {
 }
 
 // servingGroups are the rolling update groups whose services can come from a package.
-var servingGroups = []string{model.GroupBalancers, model.GroupLocalBalancers, model.GroupVirtualIP, model.GroupNetworks, model.GroupControlPlaneRuntimes, model.GroupWorkerRuntimes}
+var servingGroups = []string{model.GroupEtcdProxies, model.GroupBalancers, model.GroupLocalBalancers, model.GroupVirtualIP, model.GroupNetworks, model.GroupControlPlaneRuntimes, model.GroupWorkerRuntimes}
 
 // heldPackages returns the packages whose upgrade would restart one of the cluster's services on a host.
 func (b *builder) heldPackages(host string) []string {

@@ -46,6 +46,23 @@ func PrepareBalancers(v model.View, items, gone []model.Item) {
 	u := updates{View: v, Items: items}
 	u.reloadBalancers()
 	u.replaceBalancers(gone)
+	u.keepUsersServices()
+}
+
+// keepUsersServices leaves the default service of a package running if the package is already
+// installed, because the user may need it. kinstall stops it only if it installs the package itself.
+func (u updates) keepUsersServices() {
+	installs := map[model.StepID]bool{}
+	for item := range model.ChangesOf[resource.Package](u.Items) {
+		installs[item.Step.ID()] = true
+	}
+	for _, item := range u.Items {
+		unit, _ := item.Step.Resource.(resource.Unit)
+		if len(unit.Idle) > 0 && !slices.ContainsFunc(model.InputSteps(item.Step.Host, unit.Inputs), func(id model.StepID) bool { return installs[id] }) {
+			unit.Idle = nil
+			item.Step.Resource = unit
+		}
+	}
 }
 
 // replaceBalancers handles a switch from one type of load balancer to another. On each host, it
@@ -57,25 +74,14 @@ func (u updates) replaceBalancers(gone []model.Item) {
 	if !balanced {
 		return
 	}
-	leaving, created := map[model.StepID]bool{}, map[model.StepID]bool{}
+	leaving := map[model.StepID]bool{}
 	for _, item := range gone {
 		leaving[item.Step.ID()] = true
-	}
-	for _, item := range u.Items {
-		created[item.Step.ID()] = item.Change.Action == resource.Create
 	}
 	for _, item := range u.Items {
 		unit, ok := item.Step.Resource.(resource.Unit)
 		if !ok || unit.Name != next.Unit {
 			continue
-		}
-		// Installing the HAProxy package starts its default service, which kinstall then stops. If
-		// the package was already installed, leave that service running, because the user may need
-		// it.
-		if !slices.ContainsFunc(next.Packages, func(name string) bool {
-			return created[model.NewStepID(item.Step.Host, resource.Package{Name: name}.ID())]
-		}) {
-			unit.Idle = nil
 		}
 		for _, b := range component.BalancerKinds {
 			if leaving[model.NewStepID(item.Step.Host, layout.UnitID(b.Unit))] && !b.Local && !next.Local {

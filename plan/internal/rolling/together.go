@@ -25,7 +25,7 @@ func (u updates) apiServersMoved() bool {
 }
 
 // controlPlaneGroups are the rolling update groups whose services the Kubernetes API depends on.
-var controlPlaneGroups = []string{model.GroupAPIServers, model.GroupControllers, model.GroupBalancers, model.GroupLocalBalancers, model.GroupVirtualIP, model.GroupControlPlaneRuntimes, model.GroupControlPlaneKubelets}
+var controlPlaneGroups = []string{model.GroupEtcdProxies, model.GroupAPIServers, model.GroupControllers, model.GroupBalancers, model.GroupLocalBalancers, model.GroupVirtualIP, model.GroupControlPlaneRuntimes, model.GroupControlPlaneKubelets}
 
 // restartsTogether reports whether a control-plane service restarts on all hosts at once, without a
 // rolling update. This happens when the API is down anyway.

@@ -48,7 +48,7 @@ func Queries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 		queries = append(queries, resource.Process{Host: h.Name, Pod: etcdPod}.Query(), etcdProcessQuery)
 	}
 	if h.Has(inventory.RoleMaster) {
-		queries = append(queries, keysQuery, mountedQuery)
+		queries = append(queries, keysQuery, mountedQuery, severalMembersQuery)
 		for _, file := range savedCertificates {
 			queries = append(queries, fact.Query{Kind: fact.KindCertificates, Name: file})
 		}

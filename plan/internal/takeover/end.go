@@ -64,10 +64,14 @@ func (c Cluster) Rollback(observed model.Observed) []model.Item {
 		}
 		items = append(items, newItem(host, r, after))
 	}
+	returned := slices.Clone(returnOrder)
+	if c.etcdFirst(observed) {
+		slices.Reverse(returned[:2])
+	}
 	for _, pass := range []struct {
 		order   []resource.ID
 		running bool
-	}{{services, false}, {returnOrder, true}} {
+	}{{services, false}, {returned, true}} {
 		for _, id := range pass.order {
 			for _, host := range hosts {
 				// kube-proxy's step needs the API, so it never runs in the first pass.
@@ -110,6 +114,9 @@ func returnOf(s *model.Step, observed model.Observed, running bool) resource.Tak
 	id, facts := s.Resource.ID(), observed.Facts(s.Host)
 	r := resource.Takeover{Action: resource.TakeoverReturn, Service: id, After: slices.Clone(s.Rollout.After)}
 	for _, input := range resource.InputsOf(s.Resource) {
+		if path.Dir(input.ID().Name()) == path.Dir(layout.EtcdProxyConfig) {
+			continue // the etcd proxy needs its files until it is removed
+		}
 		switch input.(type) {
 		case resource.File, resource.Certificate, resource.Artifact:
 			for _, o := range model.Originals(&model.Item{Step: &model.Step{Resource: input}}, facts) {

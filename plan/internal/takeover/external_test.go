@@ -6,6 +6,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/plantest"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -26,5 +27,19 @@ func TestTakeoverAdoptsOnlyTheClustersEtcd(t *testing.T) {
 		if state := observed.Facts("member").Host.State; want && (len(state.Resources) != 1 || !state.RunByKubeadm(layout.EtcdUnit)) {
 			t.Errorf("the member's state: %v", state.Resources)
 		}
+	}
+}
+
+// The certificates of an external etcd may lack the address of the etcd proxy.
+func TestTakeoverOfExternalEtcdPrecedesTheProxy(t *testing.T) {
+	w, p := kubeadmWorld(t, importable(3)), importedPlan(t, importable(3), nil)
+	observed := w.ObserveImported(p)
+	for _, o := range observed.Hosts {
+		o.Facts.Put(fact.Key{Kind: fact.KindCondition, Name: "several-members"}, []string{layout.ManifestPath(layout.APIServerPod)})
+	}
+	d := p.Diff(observed)
+	plantest.KeepsPhases(t, d, d.Graph())
+	if !plantest.DependenciesOf(t, d)[model.ServerStep("master-0")][model.NewStepID("master-2", layout.EtcdUnit)] {
+		t.Errorf("the first API server does not wait for the last member; problems: %v", d.Problems)
 	}
 }

@@ -1,8 +1,11 @@
 package takeover
 
 import (
+	"path"
 	"slices"
 
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/order"
@@ -14,10 +17,28 @@ import (
 var Rule = order.Rule{Name: "takeover", Reason: "a takeover from kubeadm completes each phase before it starts the next", Apply: phasesInSequence}
 
 // scheme returns the order of a takeover, which also adds the given step.
-func scheme(prepare model.Item) order.Scheme {
+func scheme(prepare model.Item, etcdFirst bool) order.Scheme {
 	rules := slices.DeleteFunc(order.Rules(), func(r order.Rule) bool { return r.Name == order.DrainedServerRule })
 	first := order.Rule{Name: Rule.Name, Reason: Rule.Reason, Apply: func(g *order.Graph) { g.Items = append(g.Items, prepare) }}
-	return order.Scheme{Rules: slices.Concat([]order.Rule{first}, rules, []order.Rule{Rule}), PhaseList: Phases, Place: place}
+	phases := slices.Clone(Phases)
+	if i := slices.Index(phases, order.PhaseServers); etcdFirst {
+		slices.Reverse(phases[i : i+2])
+	}
+	return order.Scheme{Rules: slices.Concat([]order.Rule{first}, rules, []order.Rule{Rule}), PhaseList: phases, Place: place}
+}
+
+// severalMembersQuery prints a line if kubeadm's API server, or its saved manifest, lists several members.
+var severalMembersQuery = fact.Query{Kind: fact.KindCondition, Name: "several-members",
+	Script: "grep -ls -e '--etcd-servers=.*,' " + serverID.Name() + " " + path.Dir(fact.OriginalsPath) + "/files" + serverID.Name()}
+
+// etcdFirst reports whether etcd is taken over before the API servers, and returned after them. An
+// API server reaches its etcd proxy at 127.0.0.1, which the certificates of an external etcd may lack.
+// This order is safe if each of kubeadm's API servers uses several members.
+func (c Cluster) etcdFirst(observed model.Observed) bool {
+	return !slices.ContainsFunc(c.ControlPlane, func(h *inventory.Host) bool {
+		several, _ := observed.Facts(h.Name).Condition(severalMembersQuery.Name)
+		return len(several) == 0 || !component.OnEtcdProxy(c.Inventory, *h)
+	})
 }
 
 // Phases lists the phases of a takeover from kubeadm. The order differs from that of an
@@ -25,7 +46,7 @@ func scheme(prepare model.Item) order.Scheme {
 //   - Kubelets come before API servers, because kinstall's API servers verify the kubelets'
 //     certificates, and kubeadm's are self-signed.
 //   - API servers come before etcd, because kubeadm's API servers use only the member on their own
-//     host, and would fail while it restarts.
+//     host, and would fail while it restarts. Cluster.etcdFirst has the exception.
 //   - The API servers' serving certificates come first, because a node-local load balancer needs
 //     its address in them.
 var Phases = []*order.Phase{
@@ -89,7 +110,7 @@ func phasesInSequence(g *order.Graph) {
 	stages := make([][]model.Item, 2*len(Phases))
 	for _, item := range g.Items {
 		p := g.PhaseOf(item.Step)
-		i := slices.Index(Phases, p)
+		i := slices.Index(g.Phases(), p)
 		rank[item.Step.ID()] = i
 		if item.Change.Action == resource.NoOp || i < slices.Index(Phases, order.PhaseAccess) || isServiceFile(item) {
 			continue

@@ -87,7 +87,7 @@ func CheckReset(v model.View, host string) []model.Problem {
 // apply, so no service may claim a shared CA file. It needs etcd's tools for the first snapshot.
 func (c Cluster) takingOver(observed model.Observed) apply.Ordinary {
 	tools := resource.Artifact{Name: layout.ReleaseEtcd}.ID()
-	o := apply.Ordinary{Scheme: scheme(c.Prepare(observed)), Snapshot: &apply.Snapshot{Label: "takeover", Before: "the takeover", Foreign: true,
+	o := apply.Ordinary{Scheme: scheme(c.Prepare(observed), c.etcdFirst(observed)), Snapshot: &apply.Snapshot{Label: "takeover", Before: "the takeover", Foreign: true,
 		Needs: []resource.ID{tools, resource.AuthorityFile{Path: layout.EtcdCAFile}.ID()}}}
 	for _, s := range c.Steps {
 		if id := s.Resource.ID(); id.Kind() == resource.KindAuthorityFile || id == tools {

@@ -4,6 +4,7 @@ package check
 import (
 	"context"
 	"crypto/x509"
+	_ "embed"
 	"errors"
 	"fmt"
 	"sync"
@@ -22,6 +23,9 @@ import (
 // runs only once: such a query could time out on a slow host, and the failure would prevent a
 // rollback. Those queries use the longer Deadlines.Observe.
 const tryTimeout = 10 * time.Second
+
+//go:embed etcd_proxy.sh
+var etcdProxyScript string
 
 // Checker runs health checks on hosts and on the cluster.
 type Checker interface {
@@ -84,6 +88,8 @@ func (e Cluster) try(ctx context.Context, c resource.Check, before Processes, st
 		return nil
 	case resource.CheckEtcd, resource.CheckEtcdWithout:
 		return e.tryEtcd(ctx, c)
+	case resource.CheckEtcdProxy:
+		return e.hostScript(ctx, c.Host, "check the etcd proxy", etcdProxyScript)
 	case resource.CheckAPIServer:
 		instance, err := e.instance(e.Fleet.APIServer(c.Host))
 		if err != nil {

@@ -171,8 +171,8 @@ func (e Cluster) tryUsable(ctx context.Context, g resource.Gate, views map[strin
 	names, unusable := p.Hosts(), p.Unusable
 	if g.Host != "" {
 		names, queries = []string{g.Host}, append(queries, g.Asks...)
-		unusable = func(o plan.Observed) []plan.Unusable { // the DNS pods may be waiting for this node to be uncordoned
-			return slices.DeleteFunc(p.Unusable(o), func(u plan.Unusable) bool { return u.Step.Kind() != resource.KindNode })
+		unusable = func(o plan.Observed) []plan.Unusable { // the DNS replicas may be waiting for this node to be uncordoned
+			return slices.DeleteFunc(p.Unusable(o), func(u plan.Unusable) bool { return u.Step.Kind() != resource.KindNode && u.Step != nodeDNS })
 		}
 	}
 	var hosts []inventory.Host
@@ -227,7 +227,37 @@ func (e Cluster) tryUsable(ctx context.Context, g resource.Gate, views map[strin
 	if len(all) > 0 {
 		return &UnusableError{all}
 	}
-	return nil
+	if g.Host != "" {
+		return nil
+	}
+	return e.tryNodeDNS(ctx, client, observed.Cluster)
+}
+
+var nodeDNS = plan.NewStepID(plan.Cluster, plan.DNSDaemonSet)
+
+// tryNodeDNS checks that each working node has its new CoreDNS pod, if this apply has changed the
+// DaemonSet. Call it after the other checks. If they accept that no DNS pod is ready, the cluster is
+// still waiting for an external pod network.
+func (e Cluster) tryNodeDNS(ctx context.Context, client *cluster.Client, facts fact.Set) error {
+	pods, _ := facts.Pods(plan.DNSPods)
+	if !e.Fleet.Inventory.DNS.PerNode || !slices.ContainsFunc(pods, func(p fact.ClusterPod) bool { return p.Ready }) ||
+		!slices.ContainsFunc(e.Delta.Items, func(item plan.Item) bool { return item.Change.Changes() && item.Step.ID() == nodeDNS }) {
+		return nil
+	}
+	state, err := client.Workload(ctx, plan.DNSDaemonSet.Name())
+	if err != nil || state.Trouble == "" {
+		return err
+	}
+	var excused []string
+	for _, pod := range pods {
+		if node, _ := facts.Node(pod.Node); !node.Ready { // also if the host is unreachable, or not in the inventory
+			excused = append(excused, pod.Node)
+		}
+	}
+	if ready, err := client.ReadyExcept(ctx, plan.DNSDaemonSet.Name(), excused); ready || err != nil {
+		return err
+	}
+	return errors.New("DaemonSet kube-system/coredns-node: " + state.Trouble)
 }
 
 // tryRepairedNodes checks the nodes whose image layers this run has repaired. It returns an error

@@ -27,3 +27,9 @@ func (ap *Appliers) StaticPod(ctx context.Context, t *step.Task, p resource.Stat
 	}
 	return p.Own().Record(map[string]string{p.Path: resource.SHA256(content)}), t.Machine.WriteFile(ctx, write)
 }
+
+// RemoveStaticPod deletes a manifest, and waits for its pod to end. An API server needs its etcd
+// proxy until then.
+func (ap *Appliers) RemoveStaticPod(ctx context.Context, t *step.Task, o resource.Orphan) error {
+	return t.Machine.Script(ctx, t.Label, service.RemovePodScript(o))
+}

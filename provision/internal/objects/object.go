@@ -39,7 +39,11 @@ func (ap *Appliers) Object(ctx context.Context, t *step.Task, o resource.Object)
 	defer cancel()
 	switch t.Change.Action {
 	case resource.Restart:
-		return t.Change.Record, client.Restart(ctx, []cluster.Workload{{Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}}, t.Report)
+		w := cluster.Workload{Kind: o.Kind, Namespace: o.Namespace, Name: o.Name}
+		if o.ID() == plan.DNSDaemonSet { // the final check waits for its pods, except on nodes that are down
+			return t.Change.Record, client.BeginRestart(ctx, w)
+		}
+		return t.Change.Record, client.Restart(ctx, []cluster.Workload{w}, t.Report)
 	case resource.Replace: // only the Service kube-dns is ever deleted and created again
 		plannedAgainst, err := t.Facts.DNSService()
 		if err == nil {

@@ -3,7 +3,9 @@ package service
 import (
 	_ "embed"
 	"fmt"
+	"path"
 	"slices"
+	"strings"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -58,6 +60,16 @@ func ReplacePodScript(p resource.StaticPod) string {
 	fi
 fi
 `, oldPodTimeout*10, shell.Quote(p.Path), aside)
+}
+
+// RemovePodScript returns a script that deletes a manifest, and waits until the kubelet has stopped
+// the pod.
+func RemovePodScript(manifest resource.Orphan) string {
+	pod := resource.StaticPod{Name: strings.TrimSuffix(path.Base(manifest.Was.Name()), ".yaml")}
+	return FindOldPodScript(pod, "") + fmt.Sprintf(`rm -f -- %s
+waited=0
+while [ -d "$pod" ] && [ "$waited" -lt %d ] && systemctl is-active --quiet %s; do sleep 1; waited=$((waited+1)); done
+`, shell.Join(manifest.Paths()...), oldPodTimeout, plan.KubeletUnit)
 }
 
 // KillOldPod is a script that sends SIGKILL to the processes of the pod that FindOldPodScript

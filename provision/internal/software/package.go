@@ -15,6 +15,7 @@ import (
 	"github.com/kinstall/kinstall/provision/batch"
 	"github.com/kinstall/kinstall/provision/internal/step"
 	"github.com/kinstall/kinstall/provision/packages"
+	"github.com/kinstall/kinstall/provision/shell"
 	"github.com/kinstall/kinstall/provision/ssh"
 )
 
@@ -89,11 +90,31 @@ func (ap *Appliers) runInstallation(ctx context.Context, i installation) error {
 			links = append(links, p.Disables)
 		}
 	}
-	script, err := ap.fromBundle(ctx, t, packages.For(&t.Facts.Host).Install(names, links, ap.servicesNotToStart(t)))
+	script, err := ap.fromBundle(ctx, t, ap.disablingIdle(i, packages.For(&t.Facts.Host).Install(names, links, ap.servicesNotToStart(t))))
 	if err != nil {
 		return err
 	}
 	return i.runScript(ctx, script)
+}
+
+// disablingIdle makes an installation script disable the unused services of its packages, however it
+// exits. A later step may never run, and the next apply would take these services for the user's.
+func (ap *Appliers) disablingIdle(i installation, install string) string {
+	installs := func(input resource.Input) bool {
+		return slices.ContainsFunc(i, func(p *wantedPackage) bool { return p.ID() == input.ID() })
+	}
+	var idle []string
+	for _, item := range ap.Delta.Items {
+		if unit, ok := item.Step.Resource.(resource.Unit); ok && item.Step.Host == i[0].task.Step.Host && slices.ContainsFunc(unit.Inputs, installs) {
+			idle = append(idle, unit.Idle...)
+		}
+	}
+	if len(idle) == 0 {
+		return install
+	}
+	// The units don't exist after a failed installation. Each subshell has its own trap.
+	disable := "systemctl disable --now --quiet -- " + shell.Join(idle...) + " 2>/dev/null || true"
+	return fmt.Sprintf("(\ntrap %s EXIT\n(\n%s)\nexit\n)\n", shell.Quote(disable), install)
 }
 
 // runScript runs a script of package packages, and repeats it if the package manager was locked.

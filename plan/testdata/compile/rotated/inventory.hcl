@@ -20,3 +20,7 @@ host "huashan" {
   address = "10.27.53.41"
   roles   = ["worker"]
 }
+
+dns {
+  per_node = true
+}

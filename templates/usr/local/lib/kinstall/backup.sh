@@ -20,6 +20,10 @@ fail() {
 	exit 1
 }
 
+# request repeats a failed request once, because etcd times out during an election or a
+# stall of its disk. The request must be idempotent.
+request() { etcdctl "$@" || etcdctl "$@"; }
+
 # field prints one field of $answer, the output of an etcd tool.
 field() { printf '%s\n' "$answer" | sed -n "s/^\"$1\" : //p"; }
 
@@ -32,16 +36,20 @@ snapshots() {
 
 # counter prints how many snapshots of a member this database has recorded.
 counter() {
-	value=$(etcdctl get --print-value-only "/kinstall/snapshots/$1") || exit
+	value=$(request get --print-value-only "/kinstall/snapshots/$1") || exit
 	echo "${value:-0}"
 }
 
 delete() { while read -r old; do rm -f -- "$old"; done; }
 
 if [ -z "$change" ] && ! systemctl is-active --quiet etcd.service; then exit 0; fi
-answer=$(etcdctl endpoint status -w fields)
+if answer=$(etcdctl endpoint status -w fields); then
+	if [ -z "$change" ] && [ "$(field Leader)" != "$(field MemberID)" ]; then exit 0; fi
+else
+	# Continue even as a follower: this member may have led when the others skipped the snapshot.
+	answer=$(etcdctl endpoint status -w fields)
+fi
 cluster=$(field ClusterID) member=$(field MemberID)
-if [ -z "$change" ] && [ "$(field Leader)" != "$member" ]; then exit 0; fi
 
 # Each snapshot increments a counter in etcd, and .history records its value. A database
 # that was emptied or rolled back has a lower counter, however high its revision gets.
@@ -61,7 +69,7 @@ record() {
 	sync -d .history.new
 	mv .history.new .history
 }
-answer=$(etcdctl endpoint status -w fields) # after the read above, the member has caught up
+answer=$(request endpoint status -w fields) # after the read above, the member has caught up
 if [ "$(field Revision)" -lt "${highest:-0}" ]; then
 	# Record a count that etcd lacks: the revision may catch up, the counter can't.
 	if [ ! -e .history ]; then record; fi
@@ -76,11 +84,11 @@ if [ "$free" -lt $((2 * size)) ]; then
 fi
 
 # A database that has reached its quota rejects the write, and still needs a snapshot.
-if etcdctl put "/kinstall/snapshots/$member" "$count" >/dev/null; then record; fi
+if request put "/kinstall/snapshots/$member" "$count" >/dev/null; then record; fi
 
 unverified=new.db
 rm -f -- "$unverified" "$unverified.part" # left by an interrupted run
-(unset ETCDCTL_COMMAND_TIMEOUT && etcdctl snapshot save "$unverified") # a large database takes longer
+(unset ETCDCTL_COMMAND_TIMEOUT && request snapshot save "$unverified") # a large database takes longer
 answer=$(etcdutl snapshot status "$unverified" -w fields)
 # etcdutl reads the database but ignores the checksum that etcd appends to it.
 if [ "$(head -c -32 "$unverified" | sha256sum | cut -c -64)" != "$(tail -c 32 "$unverified" | od -An -vtx1 | tr -d ' \n')" ]; then

@@ -32,6 +32,8 @@ spec:
     - "--controllers=*,tokencleaner"
     - "--kubeconfig=/etc/kubernetes/controller-manager.conf"
     - "--leader-elect=true"
+    - "--leader-elect-lease-duration=20s"
+    - "--leader-elect-renew-deadline=15s"
     - "--profiling=false"
     - "--requestheader-client-ca-file=/etc/kubernetes/pki/front-proxy-ca.crt"
     - "--root-ca-file=/etc/kubernetes/pki/ca.crt"

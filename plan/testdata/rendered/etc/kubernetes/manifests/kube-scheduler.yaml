@@ -26,6 +26,8 @@ spec:
     - "--bind-address=127.0.0.1"
     - "--kubeconfig=/etc/kubernetes/scheduler.conf"
     - "--leader-elect=true"
+    - "--leader-elect-lease-duration=20s"
+    - "--leader-elect-renew-deadline=15s"
     - "--profiling=false"
     resources:
       requests:

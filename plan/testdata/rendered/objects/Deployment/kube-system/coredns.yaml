@@ -25,6 +25,8 @@ spec:
           - labelSelector:
               matchLabels:
                 k8s-app: kube-dns
+            matchLabelKeys:
+            - pod-template-hash
             topologyKey: kubernetes.io/hostname
       containers:
       - args:
@@ -53,12 +55,13 @@ spec:
           name: metrics
           protocol: TCP
         readinessProbe:
-          failureThreshold: 15
+          failureThreshold: 3
           httpGet:
             path: /ready
             port: 8181
             scheme: HTTP
-          periodSeconds: 2
+          periodSeconds: 1
+          timeoutSeconds: 10
         resources:
           limits:
             memory: 170Mi

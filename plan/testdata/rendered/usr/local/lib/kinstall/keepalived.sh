@@ -23,7 +23,9 @@ test)
 	interface
 	exec keepalived --config-test --log-console
 	;;
-answers) exec timeout 3 bash -c ': </dev/tcp/127.0.0.1/8443' ;;
+answers) # the status 504 means that this host is isolated
+	exec timeout 3 bash -c 'exec 3<>/dev/tcp/127.0.0.2/8443 && printf "GET /healthz HTTP/1.0\r\n\r\n" >&3 && read -r _ status _ <&3 && [ "$status" != 504 ]'
+	;;
 *)
 	echo "usage: $0 interface|test|answers" >&2
 	exit 64

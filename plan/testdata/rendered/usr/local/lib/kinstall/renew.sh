@@ -153,6 +153,14 @@ renew() {
 		fi
 		replace "$path"
 		;;
+	proxy) # after a reload, HAProxy would no longer check the members of open connections
+		if [ -S /run/kinstall-etcd-proxy/admin.sock ]; then
+			{ echo "set ssl cert ${path%.crt}.pem <<" && grep -h . new "$key" && echo; } | socat -t 10 - /run/kinstall-etcd-proxy/admin.sock >output
+			echo "commit ssl cert ${path%.crt}.pem" | socat -t 10 - /run/kinstall-etcd-proxy/admin.sock >>output
+			grep -q Success output || fail "the etcd proxy did not accept $path: $(cat output)"
+		fi
+		replace "$path"
+		;;
 	*) replace "$path" ;;
 	esac
 	case $reader in *.service) systemctl try-restart --no-block -- "$reader" ;; esac
@@ -168,8 +176,8 @@ answer() {
 	mv signed "$client"
 	case $(api GET "$csrs?pretty=true&fieldSelector=spec.signerName%3Dkinstall.io/renewal") in
 	200) ;;
-	4*) api_error "listing CSRs" ;;
-	*) return 0 ;; # the API server is down; a node that waits in vain reports it
+	40?) api_error "listing CSRs" ;;
+	*) return 0 ;; # the API server is down or busy; a node that waits in vain reports it
 	esac
 	awk -F '"' '/^    [{]/ { name = user = request = done = "" }
 		/^        "name": "kinstall-[a-z0-9.-]*",?$/ { name = $4 }
