@@ -27,6 +27,11 @@ func (p *Plan) Queries(host string) []fact.Query {
 	return queries
 }
 
+// QueriesWithoutWaits is Queries without those that would wait for a failed host.
+func (p *Plan) QueriesWithoutWaits(host string, own fact.Vitals, skipPodNetwork bool) []fact.Query {
+	return health.WithoutWaits(p.Queries(host), own, skipPodNetwork)
+}
+
 // ElsewhereQueries returns the queries for a host that -limit excludes. kinstall does not change
 // such a host, but needs its facts to check etcd's member list and the component versions. The
 // answers are stored in Observed.Elsewhere.

@@ -219,6 +219,7 @@ func (a *app) connect(c *cli.Context, p *pipeline.Prepared, become ssh.Password,
 	f := p.Connect(fleet.Options{
 		Parallelism: c.Int("parallelism"), ConfirmTimeout: confirmTimeout, TrustOnFirstUse: c.Bool("trust-on-first-use"),
 		Charts: p.Charts, BecomePassword: become, Keyring: a.keyring, LockTimeout: c.Duration("lock-timeout"),
+		Triage:    c.Command.Name == "status" && !c.IsSet("support-bundle"), // a bundle must wait for the logs of a slow host
 		Deadlines: fleet.Deadlines{Observe: c.Duration("observe-timeout"), Step: c.Duration("step-timeout")}, OnPanic: a.fault, Log: a.printNotice,
 	}, snapshots)
 	return f, func() { _ = f.Close(); leave() }

@@ -26,8 +26,16 @@ func Status(w io.Writer, doc status.Document, o Options) error {
 	if doc.Well {
 		t.line(span{green, "healthy"}, span{plain, ": " + Clean(clusterLine(doc))})
 	}
-	for _, f := range doc.Findings[:min(len(doc.Findings), mostFindings)] {
-		t.finding(f)
+	shown := doc.Findings[:min(len(doc.Findings), mostFindings)]
+	for i, f := range shown {
+		if f.CausedBy == nil {
+			t.finding(f)
+		}
+		for _, consequence := range shown {
+			if consequence.CausedBy != nil && *consequence.CausedBy == i {
+				t.finding(consequence)
+			}
+		}
 	}
 	if more := len(doc.Findings) - mostFindings; more > 0 {
 		t.line(span{plain, fmt.Sprintf("%sand %d more; -json lists them", spaces(findingColumn), more)})
@@ -71,13 +79,16 @@ func (t *text) finding(f status.Finding) {
 	if len(f.Hosts) > 0 {
 		said = few(f.Hosts) + ": " + said
 	}
-	label := string(f.Severity) + ":"
-	for _, line := range wrap(Clean(said), t.options.Width-findingColumn) {
-		t.line(span{style, label}, span{plain, spaces(findingColumn-len(label)) + line})
+	label, column := string(f.Severity)+":", findingColumn
+	if f.CausedBy != nil {
+		label, column = spaces(findingColumn)+label, 2*findingColumn
+	}
+	for _, line := range wrap(Clean(said), t.options.Width-column) {
+		t.line(span{style, label}, span{plain, spaces(column-len(label)) + line})
 		label = ""
 	}
 	if f.Hint != "" {
-		t.hanging(plain, spaces(findingColumn)+"→ ", spaces(findingColumn+2), f.Hint)
+		t.hanging(plain, spaces(column)+"→ ", spaces(column+2), f.Hint)
 	}
 }
 

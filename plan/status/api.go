@@ -8,6 +8,8 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/health"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -114,13 +116,13 @@ func (j *judge) api() {
 		default:
 			if err == nil {
 				ready++
-			} else if t, crashes := j.blame(check.Host, apiServer); crashes {
+			} else if t, crashes := j.serverTrouble(check.Host); crashes {
 				server.Unknown = false
 				j.find(Error, "api-server-not-ready", check.Host, because("its API server is not ready", t.text), t.hint)
 			} else if server.Unknown {
-				j.find(Unknown, "api-server-unknown", check.Host, because("could not check its API server", server.Error), hintOf(err))
+				j.find(Unknown, "api-server-unknown", check.Host, because("could not check its API server", server.Error), j.serverHint(check.Host, err))
 			} else {
-				j.find(Error, "api-server-not-ready", check.Host, because("its API server is not ready", server.Error), hintOf(err))
+				j.find(Error, "api-server-not-ready", check.Host, because("its API server is not ready", server.Error), j.serverHint(check.Host, err))
 			}
 			api.Servers = append(api.Servers, server)
 		}
@@ -137,9 +139,32 @@ func (j *judge) api() {
 	case isUnknown(j.failed[endpointCheck]):
 		j.find(Unknown, "endpoint-unknown", "", because("could not check the endpoint "+api.Endpoint, api.Error), hintOf(j.failed[endpointCheck]))
 	case api.Error != "":
-		j.find(Critical, "endpoint-down", "", because("the API does not respond at "+api.Endpoint, api.Error), hintOf(j.failed[endpointCheck]))
+		j.endpointDown(api)
 	}
 	j.virtualAddress(api)
+}
+
+// serverTrouble returns the failure of an API server's etcd proxy, or else of its own process.
+func (j *judge) serverTrouble(host string) (trouble, bool) {
+	if hung, _ := j.Observed.Facts(host).Condition(health.HungDaemonsQuery); slices.Contains(hung, layout.EtcdProxyUnit) {
+		return trouble{"its etcd proxy hangs", "run `systemctl restart " + layout.EtcdProxyUnit + "` on the host"}, true
+	}
+	if t, failed := j.blame(host, layout.EtcdProxyUnit); failed {
+		return t, true
+	}
+	return j.blame(host, apiServer)
+}
+
+// serverHint returns the advice for an API server that has failed its check.
+func (j *judge) serverHint(host string, err error) string {
+	proxy, _ := j.Observed.Facts(host).Unit(layout.EtcdProxyUnit)
+	if e := j.doc.Etcd; e != nil && e.Leader != "" && strings.Contains(err.Error(), "waiting for etcd") && proxy.Running() {
+		return "etcd has a leader. `journalctl -u " + layout.EtcdProxyUnit + "` on the host shows which members it reaches"
+	}
+	if v := j.Observed.Vitals[host]; v.APIErr == nil || v.EtcdFails() || errors.As(err, new(*fact.NotReadyError)) {
+		return hintOf(err)
+	}
+	return "check the host's load, and the log in /var/log/pods/kube-system_kube-apiserver-*. If the process hangs, run `pkill -KILL kube-apiserver` on the host: the kubelet restarts it"
 }
 
 // virtualAddress finds the hosts that have the virtual IP. It reports a missing virtual IP only if

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/reverted"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
@@ -61,7 +62,7 @@ func (j *judge) etcd() {
 			healthy++
 			continue
 		}
-		if j.Unreachable[m.Name] != nil || j.memberUnknown(m.Name) {
+		if j.Unreachable[m.Name] != nil && !j.Observed.Vitals[m.Name].EtcdFails() || j.memberUnknown(m.Name) {
 			continue // already reported for the host
 		}
 		t, _ := j.blame(m.Name, etcdUnit)
@@ -69,13 +70,19 @@ func (j *judge) etcd() {
 			j.find(Error, "etcd-member-not-started", "", fmt.Sprintf("a member that was added to etcd has never started (%s)", strings.Join(m.PeerURLs, ", ")), "")
 			continue
 		}
-		if _, reached := j.Observed.Learnt(m.Name); reached && t.text == "" && found.Quorum {
-			t.hint = j.downMemberHint(m.Name)
+		if t.text == "" {
+			t = j.memberTrouble(m.Name)
+			if _, known := j.Observed.Hosts[m.Name]; known && found.Quorum {
+				t.hint = j.downMemberHint(m.Name, t)
+			} else if t.text == noLeader {
+				t.hint = "" // the finding about the quorum has the advice
+			}
 		}
 		j.find(Error, "etcd-member-down", m.Name, because("its etcd member is down", t.text), t.hint)
 	}
+	j.unstableMember(found)
 	if !found.Quorum {
-		j.find(Critical, "etcd-no-quorum", "", fmt.Sprintf("etcd has no quorum: %d of %d members are healthy", healthy, len(found.Members)), j.noQuorumHint(found))
+		j.find(Critical, "etcd-no-quorum", "", fmt.Sprintf("etcd has no quorum%s: %d of %d members are healthy", j.missingMembers(found), healthy, len(found.Members)), j.noQuorumHint(found))
 	}
 	for _, alarm := range e.Alarms {
 		hint := ""
@@ -96,16 +103,34 @@ func (j *judge) etcd() {
 }
 
 // downMemberHint returns the advice for an unhealthy member whose unit shows no failure.
-func (j *judge) downMemberHint(host string) string {
+func (j *judge) downMemberHint(host string, t trouble) string {
 	switch unit, _ := j.Observed.Facts(host).Unit(etcdUnit); {
 	case slices.ContainsFunc(j.Health, func(f plan.HealthFinding) bool { return f.Code == reverted.CodeHost && f.Host == host }):
 		return "the host went back in time: see the finding " + reverted.CodeHost
+	case t.text != "" && (t.text != noLeader || unit.Age > fact.Settling): // a new process has no leader at first
+		return j.withFirstAid(host, t.hint)
 	case unit.MainPID == 0:
 		return "etcd has no process: `systemctl status etcd` on the host shows the state of its unit"
+	case j.Observed.Vitals[host].SlowSync > 0:
+		return "it lags behind the other members, because its disk is slow"
 	case unit.Age <= fact.Settling:
 		return "etcd started less than a minute ago, and may still join the others or crash: run status again"
 	}
 	return "the cause is unknown. Its process runs, and the other members have a quorum. `journalctl -u etcd` on the host shows its log"
+}
+
+// missingMembers returns " without NAMES" for the voters that did not answer, or "".
+func (j *judge) missingMembers(found fact.EtcdMembers) string {
+	var names []string
+	for _, m := range found.Members {
+		if m.Size == 0 && m.Name != "" && !m.Learner {
+			names = append(names, m.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return " without " + model.Enumerate(names)
 }
 
 // noQuorumHint advises a restore only for lost or reverted machines. Other members need none.

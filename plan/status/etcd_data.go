@@ -18,7 +18,7 @@ func (j *judge) etcdData() {
 	}
 	found, err := j.Observed.Cluster.EtcdMembers()
 	quorum := err == nil && found.Quorum
-	if quorum && j.EtcdHistoryUnchecked() {
+	if quorum && j.EtcdHistoryUnchecked() && j.Observed.SlowLeader() == "" { // j.health reports the skipped queries
 		j.find(Warning, "etcd-history-unknown", "", "could not check whether etcd's database is as recent as its snapshots: a read request to etcd failed", "run `kinstall status` again")
 	}
 	for _, h := range j.inventory.With(inventory.RoleEtcd) {

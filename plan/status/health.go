@@ -2,6 +2,7 @@ package status
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -82,8 +83,11 @@ func (j *judge) brokenBinaries() {
 // slowDisks reports the etcd members whose disk is too slow, or has recently been.
 func (j *judge) slowDisks() {
 	for _, h := range j.inventory.With(inventory.RoleEtcd) {
-		if slow := health.SlowDisk(j.Observed.Facts(h.Name)); slow != "" {
-			j.find(Error, "etcd-disk-slow", h.Name, slow, "etcd needs less than 10 ms. Find what else uses the disk of "+j.inventory.Etcd.DataDir+" (`iostat -x 1`), or give etcd a faster disk")
+		hint := "find what else uses the disk of " + j.inventory.Etcd.DataDir + " (`iostat -x 1`), or give etcd a faster disk. etcd needs less than 10 ms"
+		if mean := j.Observed.Vitals[h.Name].SlowSync; mean > 0 {
+			j.find(Error, "etcd-disk-slow", h.Name, fmt.Sprintf("etcd's disk is too slow: fdatasync now takes %d ms", mean.Milliseconds()), j.withFirstAid(h.Name, hint))
+		} else if slow := health.SlowDisk(j.Observed.Facts(h.Name)); slow != "" {
+			j.find(Warning, "etcd-disk-slow", h.Name, slow, hint)
 		}
 	}
 }
@@ -129,6 +133,12 @@ func (j *judge) etcdUnknown() bool {
 			return false
 		}
 		j.find(Unknown, "etcd-unknown", "", "could not check etcd: no running member is on a host that can be reached", "")
+	}
+	for _, h := range members { // a timeout alone is no evidence, because all members may be slow
+		if process := health.EtcdProcessOf(j.Observed.Facts(h.Name)); process.Frozen || process.Syncing && j.Observed.Vitals[h.Name].EtcdSilent {
+			t := j.memberTrouble(h.Name)
+			j.find(Error, "etcd-member-down", h.Name, because("its etcd member is down", t.text), t.hint)
+		}
 	}
 	j.doc.Etcd = &Etcd{Members: []Member{}, Quota: plan.EtcdQuota(j.inventory), Alarms: []string{}}
 	return true

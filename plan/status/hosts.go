@@ -32,7 +32,7 @@ func (j *judge) hosts() {
 		host := Host{Name: name, Address: h.Address.String(), Changes: changes[name]}
 		if err := j.Unreachable[name]; err != nil {
 			host.Error = because("can't be reached", err.Error(), name+": ")
-			j.find(unreachable, "host-unreachable", name, host.Error, hintOf(err))
+			j.find(unreachable, "host-unreachable", name, host.Error, j.unreachableHint(name, err))
 			j.doc.Hosts = append(j.doc.Hosts, host)
 			continue
 		}
@@ -46,6 +46,18 @@ func (j *judge) hosts() {
 	for _, p := range j.ClocksOff() {
 		j.find(Warning, p.Code, p.Host, p.Summary, p.Hint)
 	}
+}
+
+// unreachableHint points at the machine, and not at the workstation's network, if the cluster can't
+// reach the host either.
+func (j *judge) unreachableHint(host string, err error) string {
+	if v := j.Observed.Vitals[host]; v.Unreachable && v.KubeletSilent {
+		return "the API server can't reach it either: check the machine's power and network, or its console"
+	}
+	if hintOf(err) == "" && len(j.Unreachable) == 1 && len(j.Observed.Vitals) > 1 {
+		return "the other hosts answer: check this machine's sshd, power and network, or its console"
+	}
+	return hintOf(err)
 }
 
 // The function fullest returns the host's file system with the highest usage, or nil if none is

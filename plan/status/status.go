@@ -4,7 +4,6 @@
 package status
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -17,7 +16,7 @@ import (
 )
 
 // FormatVersion is the version of the JSON document. The rules of render.FormatVersion apply.
-const FormatVersion = "1.6"
+const FormatVersion = "1.7"
 
 // Document is the status of a cluster. Text from hosts is included without escaping.
 type Document struct {
@@ -59,6 +58,8 @@ type Finding struct {
 	Hosts    []string `json:"hosts,omitempty"` // the affected hosts; absent if the finding applies to the whole cluster
 	Text     string   `json:"text"`
 	Hint     string   `json:"hint,omitempty"` // the suggested fix
+	// The index, from 0, of the earlier finding that explains this one.
+	CausedBy *int `json:"caused_by,omitempty"`
 }
 
 // Host is one host of the inventory.
@@ -116,6 +117,7 @@ type judge struct {
 	failed    map[resource.Check]error
 	doc       Document
 	programs  map[process]trouble // failing processes that are not reported yet
+	unstable  string              // the host that unstableMember has reported
 }
 
 // New builds the status of a cluster. The delta supplies the state of the hosts. The map has the
@@ -147,7 +149,9 @@ func New(d *plan.Delta, failed map[resource.Check]error) Document {
 		j.backups()
 		j.api()
 		j.health()
+		j.silentKubelets()
 		j.nodes()
+		j.skippedNetwork()
 		j.upstreams()
 		j.unknownNodes()
 		j.staleRules()
@@ -160,9 +164,7 @@ func New(d *plan.Delta, failed map[resource.Check]error) Document {
 			j.doc.Notes = append(j.doc.Notes, p.Summary)
 		}
 	}
-	slices.SortStableFunc(j.doc.Findings, func(a, b Finding) int {
-		return cmp.Compare(slices.Index(severities, a.Severity), slices.Index(severities, b.Severity))
-	})
+	j.linkCauses()
 	if len(j.doc.Findings) > 0 {
 		hide := d.Redactor()
 		for i, f := range j.doc.Findings {

@@ -12,6 +12,7 @@ import (
 	"sort"
 	"strconv"
 	"strings"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -38,6 +39,8 @@ type Member struct {
 	Moves bool
 	// TimeoutFactor applies to every request to the member.
 	TimeoutFactor TimeoutFactor
+	// Serializable makes the member return its member list without waiting for the leader.
+	Serializable bool
 }
 
 // MemberHealth is the health of one member.
@@ -149,9 +152,10 @@ func (h Health) Problems() []string {
 
 // memberResponse holds the status and the member list that one etcd member returned, or the error.
 type memberResponse struct {
-	name   string
-	err    error
-	status *pb.StatusResponse
+	name     string
+	err      error
+	timedOut bool
+	status   *pb.StatusResponse
 	// The field members is the member list, which may be outdated if there is no leader. Learners
 	// return no list.
 	members []fact.EtcdMember
@@ -212,11 +216,12 @@ func queryMember(ctx context.Context, m Member, tlsConfig *tls.Config) memberRes
 		return memberResponse{err: err}
 	}
 	defer conn.Close()
+	deadline, _ := ctx.Deadline() // the member has it too, and may report its expiry first
 	fail := func(what string, err error) memberResponse {
 		if status.Code(err) == codes.Unavailable {
-			return memberResponse{err: errors.New(grpcMessage(err))}
+			return memberResponse{err: errors.New(grpcMessage(err)), timedOut: time.Until(deadline) < interval}
 		}
-		return memberResponse{err: fmt.Errorf("%s: %s", what, grpcMessage(err))}
+		return memberResponse{err: fmt.Errorf("%s: %s", what, grpcMessage(err)), timedOut: time.Until(deadline) < interval}
 	}
 	var v memberResponse
 	if v.status, err = pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{}); err != nil {
@@ -225,7 +230,7 @@ func queryMember(ctx context.Context, m Member, tlsConfig *tls.Config) memberRes
 	if v.status.IsLearner {
 		return v
 	}
-	list, err := pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{Linearizable: v.status.Leader != 0})
+	list, err := pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{Linearizable: v.status.Leader != 0 && !m.Serializable})
 	if err != nil {
 		return fail("list of members", err)
 	}

@@ -58,6 +58,9 @@ type Options struct {
 	Charts map[string]*helm.Chart
 	// Deadlines limits the operations on a host.
 	Deadlines Deadlines
+	// Triage makes Observe find the failed hosts first, and avoid the queries that would wait for
+	// them. The result lacks facts that an apply needs.
+	Triage bool
 	// OnPanic receives panics that can't be returned as errors.
 	OnPanic panics.Handler
 	// Log receives messages for the user, such as a host key trusted on first use, the holder of a
@@ -121,7 +124,12 @@ func New(inv *inventory.Inventory, cas Authorities, options Options) *Fleet {
 		options.Log = func(string) {}
 	}
 	f := &Fleet{Inventory: inv, Authorities: cas, Options: options, Machines: map[string]*Machine{}, parsing: semaphore.NewWeighted(parallelParses)}
+	var tcpTimeout time.Duration
+	if options.Triage {
+		tcpTimeout = factor.Times(outlierTimeout)
+	}
 	f.dialer = ssh.NewDialer(ssh.Options{
+		TCPTimeout:      tcpTimeout,
 		TrustOnFirstUse: options.TrustOnFirstUse,
 		AskForHostKeys:  options.AskForHostKeys,
 		OnPanic:         options.OnPanic,

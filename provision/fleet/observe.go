@@ -27,6 +27,10 @@ const parallelParses = 2
 func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error) {
 	defer f.logSlowHosts()()
 	observed := plan.Observed{Hosts: map[string]plan.Observation{}, Elsewhere: map[string]plan.Observation{}}
+	if f.Options.Triage {
+		observed.Vitals = map[string]fact.Vitals{}
+		f.observeWithTriage(ctx, p, observed)
+	}
 	f.observeHosts(ctx, p, observed, p.ElsewhereAsked())
 	if err := ctx.Err(); err != nil {
 		return observed, err
@@ -48,11 +52,20 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 	if err := f.observeLeaving(ctx, p, &observed, leaving); err != nil {
 		return observed, err
 	}
+	if observed.SlowAPI() {
+		observed.Cluster = fact.NewSet(fact.Host{})
+		f.observeMembers(ctx, observed.Cluster, observed)
+		if observed.SlowLeader() != "" {
+			observed.ClusterErr = errors.New("each query would wait for etcd's slow leader")
+			observed.ClusterErr = errors.Join(observed.ClusterErr, f.observeAddons(ctx, p, observed)) // only renders the charts
+			return observed, ctx.Err()
+		}
+	}
 	observed.Cluster, observed.ClusterErr = f.observeCluster(ctx, p, observed, p.DepartureQueries(leaving))
 	observed.ClusterErr = errors.Join(observed.ClusterErr, f.observeAddons(ctx, p, observed))
 	f.observeHistory(ctx, observed.Cluster, observed)
 	f.observeLater(ctx, observed.Cluster, p.LaterQueries(observed), f.apiServers(observed))
-	if err := f.observeEtcd(ctx, observed.Cluster, p.StoredQueries(observed), f.installed(inventory.RoleEtcd, observed)); err != nil {
+	if err := f.observeEtcd(ctx, observed.Cluster, p.StoredQueries(observed), usableMembers(f.installed(inventory.RoleEtcd, observed), observed)); err != nil {
 		observed.ClusterErr = errors.Join(observed.ClusterErr, err)
 	}
 	if _, err := observed.Cluster.EtcdMembers(); err != nil && f.lacksMembers(observed) {
@@ -60,7 +73,7 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 		// that no longer have the etcd role, so also query the hosts that -limit excludes.
 		if more := p.Elsewhere(""); len(more) > 0 {
 			f.observeHosts(ctx, p, observed, more)
-			f.observeMembers(ctx, observed.Cluster, f.members(observed))
+			f.observeMembers(ctx, observed.Cluster, observed)
 		}
 	}
 	return observed, ctx.Err()

@@ -26,9 +26,9 @@ func (f *Fleet) observeCluster(ctx context.Context, p *plan.Plan, observed plan.
 			objects = append(objects, q)
 		}
 	}
-	facts, apiErr := f.observeAPI(ctx, objects, f.apiServers(observed))
-	f.observeMembers(ctx, facts, f.members(observed))
-	return facts, errors.Join(apiErr, f.observeEtcd(ctx, facts, keys, f.installed(inventory.RoleEtcd, observed)))
+	facts, apiErr := f.observeAPI(ctx, objects, observed)
+	f.observeMembers(ctx, facts, observed)
+	return facts, errors.Join(apiErr, f.observeEtcd(ctx, facts, keys, usableMembers(f.installed(inventory.RoleEtcd, observed), observed)))
 }
 
 // apiServers returns the control-plane nodes that kinstall has already installed. It includes nodes
@@ -41,12 +41,12 @@ func (f *Fleet) apiServers(observed plan.Observed) []string {
 			names = append(names, host.Name)
 		}
 	}
-	return names
+	return usableServers(names, observed.Vitals)
 }
 
 // observeAPI queries the first API server that answers.
-func (f *Fleet) observeAPI(ctx context.Context, queries []fact.Query, masters []string) (fact.Set, error) {
-	none := fact.NewSet(fact.Host{})
+func (f *Fleet) observeAPI(ctx context.Context, queries []fact.Query, observed plan.Observed) (fact.Set, error) {
+	none, masters := fact.NewSet(fact.Host{}), f.apiServers(observed)
 	if len(queries) == 0 || len(masters) == 0 || !f.Authorities.Exists(plan.AuthorityKubernetes) {
 		return none, nil
 	}
@@ -58,6 +58,7 @@ func (f *Fleet) observeAPI(ctx context.Context, queries []fact.Query, masters []
 		return none, err
 	}
 	defer client.Close()
+	client.SkipKubelets(observed.FailedHosts())
 	facts, err := observeWithHealth(ctx, client, queries)
 	if errors.Is(err, cluster.ErrNoAPI) {
 		return none, nil
@@ -98,14 +99,22 @@ func (f *Fleet) observeEtcd(ctx context.Context, facts fact.Set, queries []fact.
 
 // observeMembers adds etcd's member list to the facts. If etcd does not answer, the list is left
 // out, and the plan uses the etcd data found on the hosts' disks instead.
-func (f *Fleet) observeMembers(ctx context.Context, facts fact.Set, hosts []string) {
+func (f *Fleet) observeMembers(ctx context.Context, facts fact.Set, observed plan.Observed) {
+	hosts := f.members(observed)
 	if len(f.Inventory.With(inventory.RoleEtcd)) == 0 || len(hosts) == 0 || !f.Authorities.Exists(plan.AuthorityEtcd) {
+		return
+	}
+	if hosts = slices.DeleteFunc(hosts, func(host string) bool { return observed.Vitals[host].EtcdSilent }); len(hosts) == 0 {
+		facts.Put(fact.EtcdErrorKey, "no member answers in time")
 		return
 	}
 	members, config, err := f.Etcd(ctx, hosts)
 	if err != nil {
 		facts.Put(fact.EtcdErrorKey, err.Error())
 		return
+	}
+	for i := range members {
+		members[i].Serializable = observed.SlowAPI() // triage has already waited for a linearizable read
 	}
 	if found, err := cluster.EtcdMembers(ctx, members, config); err == nil {
 		facts.Put(fact.EtcdMembersKey, found)

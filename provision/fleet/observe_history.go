@@ -11,7 +11,7 @@ import (
 // a query, that answer is missing from the result.
 func (f *Fleet) ObserveEtcd(ctx context.Context, observed plan.Observed) fact.Set {
 	facts := fact.NewSet(fact.Host{})
-	f.observeMembers(ctx, facts, f.members(observed))
+	f.observeMembers(ctx, facts, observed)
 	f.observeHistory(ctx, facts, observed)
 	return facts
 }
@@ -24,6 +24,6 @@ func (f *Fleet) observeHistory(ctx context.Context, facts fact.Set, observed pla
 	if found, err := facts.EtcdMembers(); err == nil && found.Quorum {
 		// Ignore the error: the plan reports that the counters are missing (see
 		// Delta.EtcdHistoryUnchecked).
-		_ = f.observeEtcd(ctx, facts, plan.HistoryQueries(f.Inventory, observed), f.members(observed))
+		_ = f.observeEtcd(ctx, facts, plan.HistoryQueries(f.Inventory, observed), usableMembers(f.members(observed), observed))
 	}
 }

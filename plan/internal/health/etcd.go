@@ -65,7 +65,7 @@ func SlowDisk(facts fact.Set) string {
 		kind, text, _ := strings.Cut(line, " ")
 		if took, _ := time.ParseDuration(text); kind == "mean" {
 			mean = took
-		} else {
+		} else if kind == "stall" {
 			stalls, total, longest = stalls+1, total+took, max(longest, took)
 		}
 	}
@@ -76,6 +76,19 @@ func SlowDisk(facts fact.Set) string {
 		return fmt.Sprintf("etcd's disk is too slow: fdatasync takes %d ms on average since etcd started", mean.Milliseconds())
 	}
 	return ""
+}
+
+// EtcdProcess is the evidence about a member's process that etcd_disk.sh describes.
+type EtcdProcess struct {
+	Frozen, Syncing bool
+	LeaderLosses    int
+}
+
+// EtcdProcessOf returns the evidence in a host's facts.
+func EtcdProcessOf(facts fact.Set) EtcdProcess {
+	lines, _ := facts.Condition(EtcdDiskQuery().Name)
+	text := strings.Join(lines, " ")
+	return EtcdProcess{strings.Contains(text, "frozen"), strings.Contains(text, "syncing"), strings.Count(text, "leaderless")}
 }
 
 // etcdHint explains the error of a query to etcd, as far as there is evidence.

@@ -43,8 +43,50 @@ type Observed struct {
 	// If both fields are empty, no API server exists yet.
 	Cluster    fact.Set
 	ClusterErr error
+	// Vitals is set only by `kinstall status`, by host.
+	Vitals map[string]fact.Vitals
 	// Checkout describes the inventory's directory. If it is empty, no revert counts as deliberate.
 	Checkout fact.Checkout
+}
+
+// FailedHosts returns the sorted names of the hosts whose Vitals show a failure.
+func (o Observed) FailedHosts() (hosts []string) {
+	for host, v := range o.Vitals {
+		if v.Failed() {
+			hosts = append(hosts, host)
+		}
+	}
+	slices.Sort(hosts)
+	return hosts
+}
+
+// DisturbingHosts returns the FailedHosts for which a test of the pod network would wait.
+func (o Observed) DisturbingHosts() []string {
+	return slices.DeleteFunc(o.FailedHosts(), func(host string) bool { return !o.Vitals[host].DisturbsServices() })
+}
+
+// SlowAPI reports whether the Vitals show an API server that waits for etcd, and none that is fast.
+func (o Observed) SlowAPI() (slow bool) {
+	const fast = 250 * time.Millisecond
+	for _, v := range o.Vitals {
+		if v.APILatency > 0 && v.APILatency < fast {
+			return false
+		}
+		slow = slow || v.APILatency > 0 || v.APIErr != nil && fact.SlowEtcdExplains(v.APIErr.Error())
+	}
+	return slow
+}
+
+// SlowLeader returns the host of etcd's leader if that member slows down all API servers, or "".
+// A silent leader is only slow, because the other members would have replaced one that hangs.
+func (o Observed) SlowLeader() string {
+	found, _ := o.Cluster.EtcdMembers()
+	for _, m := range found.Members {
+		if v := o.Vitals[m.Name]; m.ID == found.Leader && (v.SlowSync > 0 || v.EtcdSilent) && o.SlowAPI() {
+			return m.Name
+		}
+	}
+	return ""
 }
 
 // Facts returns the facts that kinstall collected from a host. They are empty if it collected none.

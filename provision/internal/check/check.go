@@ -184,9 +184,7 @@ func (e Cluster) Look(ctx context.Context, checks []resource.Check) map[resource
 	failed := map[resource.Check]error{}
 	var mu sync.Mutex
 	panics.Each(len(checks), func(i int) {
-		ctx, cancel := context.WithTimeout(ctx, e.Fleet.Scaled(tryTimeout))
-		defer cancel()
-		if err := e.Try(ctx, checks[i]); err != nil {
+		if err := e.look(ctx, checks[i]); err != nil {
 			err = e.markUnknown(checks[i], err)
 			mu.Lock()
 			defer mu.Unlock()
@@ -194,6 +192,28 @@ func (e Cluster) Look(ctx context.Context, checks []resource.Check) map[resource
 		}
 	})
 	return failed
+}
+
+// detourTime is how much longer than a direct request a request to the endpoint may take, if it is
+// expected to hang. It allows for one lost packet.
+const detourTime = 1500 * time.Millisecond
+
+// look runs one check, without waiting again for a host whose vitals show a failure.
+func (e Cluster) look(ctx context.Context, c resource.Check) error {
+	observed, limit := e.Delta.Observed, e.Fleet.Scaled(tryTimeout)
+	if v := observed.Vitals[c.Host]; c.Kind == resource.CheckAPIServer && (v.APIErr != nil || v.APILatency > 0 && observed.SlowLeader() != "") {
+		return v.APIErr
+	}
+	if c.Kind == resource.CheckEndpoint && e.endpointMayHang() {
+		var slowest time.Duration
+		for _, v := range observed.Vitals {
+			slowest = max(slowest, v.APILatency)
+		}
+		limit = min(limit, e.Fleet.Scaled(detourTime)+2*slowest)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	return e.Try(ctx, c)
 }
 
 // markUnknown wraps the error of a health check in a fact.UnknownError if the error does not prove

@@ -49,6 +49,9 @@ func (e Cluster) tryEndpoint(ctx context.Context, c resource.Check) error {
 func (e Cluster) endpoint() cluster.Server {
 	inv := e.Fleet.Inventory
 	hosts := slices.DeleteFunc(slices.Clone(inv.Hosts), func(h inventory.Host) bool { return e.Delta.Unreachable[h.Name] != nil })
+	if healthy := slices.DeleteFunc(slices.Clone(hosts), func(h inventory.Host) bool { return e.Delta.Observed.Vitals[h.Name].Failed() }); len(healthy) > 0 {
+		hosts = healthy
+	}
 	if len(hosts) == 0 {
 		hosts = inv.Hosts
 	}
@@ -63,6 +66,16 @@ func (e Cluster) endpoint() cluster.Server {
 		Address: inv.Cluster.Endpoint.String(),
 		Dial:    e.Fleet.DialFrom(from.Name),
 	}
+}
+
+// endpointMayHang reports whether the endpoint is the address of a failed host, or no API server is
+// ready. Otherwise a load balancer gets the time to try another server.
+func (e Cluster) endpointMayHang() bool {
+	inv, vitals := e.Fleet.Inventory, e.Delta.Observed.Vitals
+	noServer := !slices.ContainsFunc(inv.Hosts, func(h inventory.Host) bool { return vitals[h.Name].APILatency > 0 })
+	return slices.ContainsFunc(inv.Hosts, func(h inventory.Host) bool {
+		return vitals[h.Name].Failed() && (noServer || h.Address == inv.Cluster.Endpoint.Address)
+	})
 }
 
 // throughBalancer returns a copy of the endpoint that connects to the load balancer on the given
