@@ -178,6 +178,11 @@ test-availability: export KINSTALL_TESTS = availability
 test-availability: needs-test-availability build ## test load balancer changes, power failures, rolling reboots and the maintenance of workloads while clients send requests (85 minutes)
 	$(E2E) -run '^TestAvailability' ./e2e
 
+.PHONY: test-sick
+test-sick: export KINSTALL_TESTS = sick
+test-sick: needs-test-sick build ## test clusters in which one node has a hung disk, a frozen process or a partial network failure (30 minutes)
+	$(E2E) -run '^TestSickNode' ./e2e
+
 .PHONY: test-examples
 test-examples: export KINSTALL_TESTS = examples
 test-examples: needs-test-examples build ## apply each example inventory and the proposals of init, on fresh machines (50 minutes)
@@ -206,7 +211,7 @@ test-conformance: needs-test-conformance build ## run the Kubernetes conformance
 	$(E2E) -run '^TestConformance$$' ./e2e
 
 .PHONY: test-all
-test-all: needs-test-all test test-networks test-changes test-access test-operations test-addons test-recipes test-earlier test-packages test-distributions test-states test-availability test-examples test-vm test-newcomer test-import test-faults ## run all of the tests above, and test-faults (15 hours)
+test-all: needs-test-all test test-networks test-changes test-access test-operations test-addons test-recipes test-earlier test-packages test-distributions test-states test-availability test-sick test-examples test-vm test-newcomer test-import test-faults ## run all of the tests above, and test-faults (15 hours)
 
 .PHONY: test-faults
 test-faults: needs-test-faults ## inject a kill, disconnect, power failure, full disk or lost lock between any two script commands, then apply again; updates docs/concepts/reliability.md (30 minutes)
@@ -276,7 +281,7 @@ $(APIDIFF):
 
 .PHONY: bench
 bench: export KINSTALL_TESTS = bench
-bench: needs-bench build ## measure a plan of 5,000 hosts, installation time against kubeadm, a rolling update, adding a worker, an upgrade, and each pod network's throughput (45 minutes)
+bench: needs-bench build ## measure a plan of 5,000 hosts, installation and failover times against kubeadm, a rolling update, adding a worker, an upgrade, and each pod network's throughput (90 minutes)
 	$(GO) test -run '^$$' -bench 'Plan|Analysis' ./plan ./plan/internal/component ./plan/internal/workload
 	$(E2E) -run '^TestBenchmark' ./provision/ssh
 	$(E2E) -run '^TestBenchmark' ./e2e

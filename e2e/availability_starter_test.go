@@ -25,10 +25,10 @@ func TestAvailabilityStarter(t *testing.T) {
 	t.Logf("installed: %s", w.apply(t).elapsed.Round(time.Second))
 	w.create(t, onEachNode("client", `[sleep, "1000000"]`))
 	inv := w.load(t)
-	eventually(t, time.Minute, "a client on each node, and two CoreDNS pods on different nodes", func() string {
+	eventually(t, time.Minute, "a client and a CoreDNS pod on each node", func() string {
 		clients := w.mustKubectl(t, "get", "daemonset", "client", "-o", "jsonpath={.status.numberReady}")
 		dns := nodesOfPods(w.mustKubectl(t, "get", "pods", "-n", "kube-system", "-l", "k8s-app=kube-dns", "-o", podsOfNodes))
-		if clients != fmt.Sprint(len(inv.Hosts)) || len(dns) != 2 {
+		if clients != fmt.Sprint(len(inv.Hosts)) || len(dns) != len(inv.Hosts) {
 			return fmt.Sprintf("%s clients, CoreDNS: %v", clients, dns)
 		}
 		return ""

@@ -53,6 +53,7 @@ func TestCluster(t *testing.T) {
 		{"what leaves the inventory is removed", told(orphans)},
 		{"the load balancer moves on the running cluster", told(moveBalancer)},
 		{"a member of etcd that lost its disk is replaced", told(replacedMember)},
+		{"an etcd member can't reach its peers", told(isolatedMember)},
 		{"a power cut of any one master", told(powerCut)},
 	})
 }
@@ -463,12 +464,20 @@ func powerCut(t *testing.T, w *world) {
 		}
 		took := eventually(t, 30*time.Second, "a write while "+host+" is off", func() string {
 			r := w.kubectl(t, append([]string{"create", "configmap", meanwhile}, server...)...)
-			if r.code == 0 || strings.Contains(r.stderr, "AlreadyExists") {
+			if r.code == 0 || strings.Contains(r.stderr, "already exists") { // an attempt that timed out may have succeeded
 				return ""
 			}
 			return r.String()
 		})
 		t.Logf("%s off: the first write took %s", host, took.Round(time.Millisecond))
+		for _, other := range otherHosts(masters, host) { // each API server fails over by itself
+			eventually(t, failoverBound, "a write on "+other, func() string {
+				if r := w.kubectl(t, "--server", "https://"+addresses[other]+":6443", "label", "--overwrite", "configmap", before, other+"=written"); r.code != 0 {
+					return r.String()
+				}
+				return ""
+			})
+		}
 		if host == "emei" {
 			if r := w.kubectl(t, "get", "nodes", "--request-timeout=2s"); r.code == 0 {
 				t.Errorf("kubectl answers through the balancer whose host is off: %s", r)

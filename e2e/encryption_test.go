@@ -144,9 +144,6 @@ func TestEncryption(t *testing.T) {
 			t.Error("a key was printed")
 		}
 	}
-	// A leader exits if its API server needs more than 10 seconds to restart. Another node takes over,
-	// and the kubelet restarts the old leader after a back-off.
-	unchanged := func(t *testing.T) { t.Helper(); w.settles(t, 2*time.Minute, "after the apply") }
 	started := func(t *testing.T) string {
 		t.Helper()
 		return w.ssh(t, "shaolin", "pidof kube-apiserver") + " " + w.ssh(t, "wudang", "pidof kube-apiserver")
@@ -181,13 +178,13 @@ func TestEncryption(t *testing.T) {
 				t.Errorf("%s", r)
 			}
 			w.edit(t, "encryption {\n  key_file = \"short.key\"\n}\n\n", "")
-			unchanged(t)
+			w.unchanged(t)
 		}},
 		{"switched on", func(t *testing.T) {
 			w.edit(t, "dns {", block+"dns {")
 			watched(t, func() { applied(t, "switched on") })
 			all(t, eleven)
-			unchanged(t)
+			w.unchanged(t)
 			for _, host := range servers {
 				if mode := w.ssh(t, host, "stat -c '%a %U' "+encryptionConfig); mode != "600 root" {
 					t.Errorf("%s: the keys' file is %s", host, mode)
@@ -220,7 +217,7 @@ func TestEncryption(t *testing.T) {
 				applied(t, "resumed")
 			})
 			all(t, twelve)
-			unchanged(t)
+			w.unchanged(t)
 			for _, host := range servers {
 				if left := w.ssh(t, host, "grep -c 2026-11 "+encryptionConfig+" || true"); left != "0" {
 					t.Errorf("%s still has the former key", host)
@@ -242,13 +239,13 @@ func TestEncryption(t *testing.T) {
 			if err := os.Rename(hidden, key); err != nil {
 				t.Fatal(err)
 			}
-			unchanged(t)
+			w.unchanged(t)
 		}},
 		{"switched off", func(t *testing.T) {
 			w.edit(t, rotated, "")
 			watched(t, func() { applied(t, "switched off") })
 			all(t, "")
-			unchanged(t)
+			w.unchanged(t)
 			for _, host := range servers {
 				if left := w.ssh(t, host, "ls "+encryptionConfig+" 2>/dev/null; grep -c encryption /etc/kubernetes/manifests/kube-apiserver.yaml || true"); left != "0" {
 					t.Errorf("%s: left: %s", host, left)

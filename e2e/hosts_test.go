@@ -294,7 +294,7 @@ func (s *hostsStory) cleared(t *testing.T, host string) {
 	if left := s.ssh(t, host, "pidof kubelet kube-proxy containerd kube-apiserver kube-controller-manager kube-scheduler httpd || true"); left != "" {
 		t.Errorf("%s: still running: %s", host, left)
 	}
-	if left := s.ssh(t, host, "ls -d /usr/local/bin/kubelet /etc/kubernetes/kubelet.conf /etc/kubernetes/manifests/* /etc/kubernetes/pki/ca.crt /etc/systemd/system/kubelet.service 2>/dev/null || true"); left != "" {
+	if left := s.ssh(t, host, "ls -d /usr/local/bin/kubelet /etc/haproxy/kinstall-etcd* /etc/kubernetes/kubelet.conf /etc/kubernetes/manifests/* /etc/kubernetes/pki/ca.crt /etc/systemd/system/kubelet.service 2>/dev/null || true"); left != "" {
 		t.Errorf("%s: still there: %s", host, left)
 	}
 	if state := s.ssh(t, host, `tr -d ' \n' </var/lib/kinstall/state.json`); !strings.Contains(state, `"resources":{}`) {

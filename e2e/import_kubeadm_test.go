@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -131,35 +132,36 @@ func installKubeadm(t *testing.T, w *world, c kubeadmCluster) {
 	k := &kubeadm{w: w, version: v.Kubernetes}
 	etcd, proxy := etcdImage(t, w), kubeProxyImage(t, k)
 	hosts := w.load(t).Hosts
-	prepared := t.Run("machines", func(t *testing.T) {
-		for _, h := range hosts {
-			t.Run(h.Name, func(t *testing.T) {
-				t.Parallel()
-				k.send(t, h.Name, mirrored(w, "github.com/containernetworking/plugins/releases/download/v%s/cni-plugins-linux-amd64-v%[1]s.tgz", v.CNI), "/root/cni.tgz")
-				w.ssh(t, h.Name, "mkdir -p /opt/cni/bin && cd /opt/cni/bin && { tar -xzf /root/cni.tgz ./bridge ./host-local ./loopback || tar -xzf /root/cni.tgz; }")
-				if c.network == nil {
-					w.ssh(t, h.Name, fmt.Sprintf("n=%d\n%s", h.Address.As4()[3]-11, podNetworkScript))
-				}
-				controlPlane := slices.Contains(c.controlPlane, h.Name)
-				if !controlPlane && !slices.Contains(c.workers, h.Name) {
-					return
-				}
-				k.installPackages(t, h.Name)
-				k.load(t, h.Name, proxy)
-				if !controlPlane {
-					k.load(t, h.Name, filepath.Join(w.dir, toolboxFile))
-					return
-				}
-				k.load(t, h.Name, etcd)
-				k.images(t, h.Name)
-				w.ssh(t, h.Name, fmt.Sprintf("ctr -n k8s.io images tag --force registry.k8s.io/etcd:bench registry.k8s.io/etcd:%s-0", v.Etcd))
-				for path, content := range c.files {
-					k.write(t, h.Name, path, content)
-				}
-			})
-		}
-	})
-	if !prepared {
+	// These are not subtests, because a -run pattern for the caller's subtests would skip them.
+	// A fatal error ends only its goroutine, so the test is stopped below.
+	var preparing sync.WaitGroup
+	for _, h := range hosts {
+		preparing.Go(func() {
+			k.send(t, h.Name, mirrored(w, "github.com/containernetworking/plugins/releases/download/v%s/cni-plugins-linux-amd64-v%[1]s.tgz", v.CNI), "/root/cni.tgz")
+			w.ssh(t, h.Name, "mkdir -p /opt/cni/bin && cd /opt/cni/bin && { tar -xzf /root/cni.tgz ./bridge ./host-local ./loopback || tar -xzf /root/cni.tgz; }")
+			if c.network == nil {
+				w.ssh(t, h.Name, fmt.Sprintf("n=%d\n%s", h.Address.As4()[3]-11, podNetworkScript))
+			}
+			controlPlane := slices.Contains(c.controlPlane, h.Name)
+			if !controlPlane && !slices.Contains(c.workers, h.Name) {
+				return
+			}
+			k.installPackages(t, h.Name)
+			k.load(t, h.Name, proxy)
+			if !controlPlane {
+				k.load(t, h.Name, filepath.Join(w.dir, toolboxFile))
+				return
+			}
+			k.load(t, h.Name, etcd)
+			k.images(t, h.Name)
+			w.ssh(t, h.Name, fmt.Sprintf("ctr -n k8s.io images tag --force registry.k8s.io/etcd:bench registry.k8s.io/etcd:%s-0", v.Etcd))
+			for path, content := range c.files {
+				k.write(t, h.Name, path, content)
+			}
+		})
+	}
+	preparing.Wait()
+	if t.Failed() {
 		t.FailNow()
 	}
 	if c.before != nil {

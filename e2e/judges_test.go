@@ -58,6 +58,7 @@ func judges() []judge {
 		{program: "nginx", reads: []string{"/etc/nginx/"}, ask: words(resource.NginxTest.Command()...)},
 		{program: "haproxy", reads: []string{"/etc/haproxy/kinstall.cfg"}, ask: words(resource.HAProxyTest.Command()...)},
 		{program: "haproxy of a node", reads: []string{"/etc/haproxy/kinstall-local.cfg"}, ask: words(resource.LocalHAProxyTest.Command()...)},
+		{program: "haproxy for etcd", reads: []string{"/etc/haproxy/kinstall-etcd.cfg"}, ask: words("haproxy", "-c", "-f", "/etc/haproxy/kinstall-etcd.cfg")},
 		{program: "keepalived", reads: []string{"/etc/keepalived/", keepalivedScript}, ask: askKeepalived},
 		{program: "systemd", reads: []string{unitDirectory, scripts}, ask: askSystemd},
 		{program: "bird", reads: []string{"/etc/kinstall/bird.conf"}, ask: words("bird", "-p", "-c", "/etc/kinstall/bird.conf")},

@@ -128,15 +128,9 @@ func (m *members) settled(t *testing.T, names ...string) {
 			t.Errorf("%s: etcd.service is %s", host, state)
 		}
 	}
-	// Allow several minutes. The leading controller manager or scheduler exits when its API server
-	// restarts slowly. After several such exits, the kubelet waits minutes before it starts the
-	// container again.
-	eventually(t, 4*time.Minute, "nothing to do", func() string {
-		if r := m.run(t, "plan", "-detailed-exitcode", m.inventory); r.code != 0 || !strings.Contains(r.stdout, "No changes") {
-			return r.String()
-		}
-		return ""
-	})
+	if r := m.run(t, "plan", "-detailed-exitcode", m.inventory); r.code != 0 || !strings.Contains(r.stdout, "No changes") {
+		t.Fatalf("the plan is not empty: %s", r)
+	}
 	for _, master := range []string{"shaolin", "wudang"} {
 		if r := m.kubectl(t, "--server", "https://"+memberAddresses[master]+":6443", "get", "--raw", "/readyz"); r.stdout != "ok" {
 			t.Errorf("the API server on %s: %s", master, r)
@@ -219,9 +213,9 @@ func (m *members) killedWhileTheyJoin(t *testing.T) {
 
 func (m *members) killedWhileTheyLeave(t *testing.T) {
 	m.become(t, "shaolin", "wudang", "emei")
-	// Kill the first apply when an API server has its new etcd endpoints, which happens before any
+	// Kill the first apply when an etcd proxy has its new list of members, which happens before any
 	// member is removed. Kill the second apply after a member has been removed.
-	m.killed(t, "shaolin", "member list >/dev/null && ! grep -q 10.88.0.15:2379 /etc/kubernetes/manifests/kube-apiserver.yaml",
+	m.killed(t, "shaolin", "member list >/dev/null && ! grep -q 10.88.0.15:2379 /etc/haproxy/kinstall-etcd.cfg",
 		"member list | wc -l | grep -q '[34]'")
 	m.settled(t, "shaolin", "wudang", "emei")
 }
@@ -281,6 +275,7 @@ func (m *members) quorum(t *testing.T) {
 			return ""
 		})
 	}
+	m.settles(t, 2*time.Minute, "after the quorum has returned") // no apply has waited for that
 	m.settled(t, "shaolin", "wudang", "huashan")
 }
 

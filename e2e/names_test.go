@@ -35,8 +35,7 @@ func namesForPods(t *testing.T, w *world) {
 	if got := w.mustKubectl(t, "exec", pod, "--", "fetch", "http://noise.default.svc.cluster.local"); got == "" {
 		t.Error("services have no names any more")
 	}
-	// Don't expect one CoreDNS pod per node. Spreading is only one of the scheduler's criteria, and
-	// the scheduler never moves a running pod. Expect only that the pods are not all on one node.
+	// Don't expect one CoreDNS pod per node. There may be fewer nodes than replicas.
 	eventually(t, time.Minute, "three pods of CoreDNS on several nodes", func() string {
 		nodes := strings.Fields(w.mustKubectl(t, "-n", "kube-system", "get", "pods", "-l", "k8s-app=kube-dns", "--field-selector", "status.phase=Running", "-o", "jsonpath={.items[*].spec.nodeName}"))
 		slices.Sort(nodes)

@@ -43,7 +43,7 @@ func TestOperationsMaintenance(t *testing.T) {
 		{"-renewals-only renews every certificate, and applies nothing else", func(t *testing.T) {
 			t.Log(w.mustRun(t, "apply", "-yes", "-renewals-only", w.inventory))
 			for _, host := range append([]string{"huashan"}, masters...) {
-				if due := w.ssh(t, host, `find /etc/kubernetes /var/lib/kubelet/pki -name '*.crt' | while read -r file; do
+				if due := w.ssh(t, host, `find /etc/kubernetes /etc/haproxy /var/lib/kubelet/pki -name '*.crt' 2>/dev/null | while read -r file; do
 					openssl x509 -noout -checkend 86400 -in "$file" >/dev/null || echo "$file"; done`); due != "" {
 					t.Errorf("%s: these expire within a day:\n%s", host, due)
 				}

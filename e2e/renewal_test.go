@@ -22,7 +22,7 @@ func TestOperationsRenewal(t *testing.T) {
 	w.edit(t, "endpoint = ", "cert_validity = \"10m\"\n  cert_renew_before = \"7m\"\n  endpoint = ")
 	hosts := append([]string{"huashan"}, masters...)
 	for _, host := range hosts {
-		w.ssh(t, host, "find /etc/kubernetes/pki /var/lib/kubelet/pki -name '*.crt' ! -name '*ca.crt' -delete")
+		w.ssh(t, host, "find /etc/kubernetes/pki /var/lib/kubelet/pki -name '*.crt' ! -name '*ca.crt' -delete; rm -f /etc/haproxy/kinstall-etcd-client.crt")
 	}
 	w.apply(t)
 	expiry := time.Now().Add(lifetime)
@@ -30,7 +30,7 @@ func TestOperationsRenewal(t *testing.T) {
 	running := []string{"huashan", "shaolin", "emei"}
 	processes := func() (all []string) {
 		for _, host := range running {
-			all = append(all, w.ssh(t, host, "pidof etcd kube-apiserver kube-controller-manager kube-scheduler kubelet kube-proxy"))
+			all = append(all, w.ssh(t, host, "pidof etcd kube-apiserver kube-controller-manager kube-scheduler kubelet kube-proxy haproxy"))
 		}
 		return all
 	}

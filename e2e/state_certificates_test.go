@@ -130,7 +130,7 @@ func (w *world) bootWithExpiredCertificates(t *testing.T, hosts ...string) {
 	t.Helper()
 	years := newYearsLater(t, filepath.Join(w.dir, "pki"))
 	for _, host := range hosts {
-		files := w.ssh(t, host, "systemctl stop kubelet 'kinstall-renewal.*'; grep -rlE 'BEGIN CERTIFICATE|client-certificate-data' /etc/etcd /etc/kubernetes /etc/kinstall /var/lib/kubelet/pki 2>/dev/null; true")
+		files := w.ssh(t, host, "systemctl stop kubelet 'kinstall-renewal.*'; grep -rlE 'BEGIN CERTIFICATE|client-certificate-data' /etc/etcd /etc/haproxy/*.crt /etc/kubernetes /etc/kinstall /var/lib/kubelet/pki 2>/dev/null; true")
 		for path := range strings.Lines(files) {
 			path = strings.TrimSpace(path)
 			before := []byte(strings.TrimSuffix(w.ssh(t, host, "cat "+path+" && echo end"), "end"))

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 )
 
 // serveDNS answers each query at an address of the workstation with NXDOMAIN. Like some routers, it
@@ -84,21 +85,29 @@ func TestStateDiagnoses(t *testing.T) {
 			w.reports(t, c.want, c.hint)
 		})
 	}
-	for _, c := range []struct {
-		name, host, fault string
-		want              []string
-	}{
-		{"hanging daemons", "huashan", "systemctl kill -s STOP kubelet kube-proxy", []string{"kubelet.service runs, but does not answer", "kube-proxy.service runs, but does not answer"}},
-		{"lost rules and a deleted plugin", "kunlun", "iptables -t nat -F KUBE-SERVICES; rm /opt/cni/bin/bridge", []string{"has lost its rules", "/opt/cni/bin/bridge was deleted"}},
-		{"a plugin's mode", "kunlun", "chmod -x /opt/cni/bin/bridge", []string{"/opt/cni/bin/bridge is empty or not executable"}},
-	} {
-		t.Run("apply repairs "+c.name, func(t *testing.T) {
-			w.ssh(t, c.host, c.fault)
-			w.reports(t, c.want...)
-			w.apply(t)
-			w.reports(t)
-		})
-	}
+	t.Run("apply repairs hanging daemons, lost rules and a deleted plugin", func(t *testing.T) {
+		w.ssh(t, "huashan", "systemctl kill -s STOP kubelet kube-proxy")
+		// The pods of a NotReady node leave their Services, and kube-proxy rewrites KUBE-SERVICES at each
+		// change of an endpoint. Rules that are flushed before that would not stay lost.
+		w.reports(t, "huashan: NotReady")
+		pods := w.mustKubectl(t, "-n", "kube-system", "get", "pods", "-l", "k8s-app=kube-dns", "--field-selector", "spec.nodeName=huashan", "-o", "jsonpath={.items[*].status.podIP}")
+		for address := range strings.FieldsSeq(pods) {
+			eventually(t, time.Minute, "kunlun has no rule for "+address, func() string {
+				return w.ssh(t, "kunlun", "iptables -w -t nat -S | grep -e '^-A KUBE-SVC-' | grep -wF "+address+" || true")
+			})
+		}
+		w.ssh(t, "kunlun", "iptables -t nat -F KUBE-SERVICES; rm /opt/cni/bin/bridge")
+		w.reports(t, "huashan: kubelet.service runs, but does not answer", "huashan: kube-proxy.service runs, but does not answer", "huashan: NotReady",
+			"kunlun: kube-proxy.service runs, but has lost its rules", "kunlun: /opt/cni/bin/bridge was deleted")
+		w.apply(t)
+		w.reports(t)
+	})
+	t.Run("apply repairs a plugin's mode", func(t *testing.T) {
+		w.ssh(t, "kunlun", "chmod -x /opt/cni/bin/bridge")
+		w.reports(t, "/opt/cni/bin/bridge is empty or not executable")
+		w.apply(t)
+		w.reports(t)
+	})
 	t.Run("a reboot would turn forwarding off", func(t *testing.T) {
 		w.ssh(t, "huashan", "echo net.ipv4.conf.default.forwarding = 0 >>/etc/sysctl.conf")
 		defer w.ssh(t, "huashan", "sed -i '$d' /etc/sysctl.conf")

@@ -25,14 +25,13 @@ func vmSnapshotPowerCut(t *testing.T, w *world) {
 done; true`
 		all = "cd /var/lib/etcd-backups && ls -d *"
 	)
-	// Any request to the emulated member can time out.
-	succeeds := func(host, command string) (output string) {
+	// The large writes only prepare the test, and can time out on the emulated member.
+	succeeds := func(host, command string) {
 		eventually(t, vmWait, command, func() string {
 			var stderr strings.Builder
 			ssh := w.lab.SSH(t.Context(), host, command)
 			ssh.Stderr = &stderr
-			out, err := ssh.Output()
-			if output = string(out); err != nil {
+			if err := ssh.Run(); err != nil {
 				// Other errors must fail the test, because a second attempt could hide them.
 				if !timedOut.MatchString(stderr.String()) {
 					t.Fatalf("%s: %s: %v\n%s", host, command, err, &stderr)
@@ -41,7 +40,6 @@ done; true`
 			}
 			return ""
 		})
-		return output
 	}
 	// Leave the emulated CPUs to etcd. These services start again after the power cut.
 	w.ssh(t, host, "systemctl stop keepalived haproxy kubelet")
@@ -50,10 +48,10 @@ done; true`
 		succeeds(vmControlPlane, fmt.Sprintf("head -c 1000000 /dev/urandom | %s put /test/%d", etcdctl, i))
 		succeeds(host, etcdctl+" get --prefix --keys-only /test/") // waits until the member has the key
 	}
-	succeeds(host, backup+"first")
+	w.ssh(t, host, backup+"first")
 	before := w.ssh(t, host, all)
-	// A snapshot can time out, or end between two polls.
-	snapshots := w.background(t, w.lab.SSH(t.Context(), host, "for _ in 1 2 3 4 5; do "+backup+"second; done"))
+	// The poll can miss a snapshot, so take them until the power is cut, or until one fails.
+	snapshots := w.background(t, w.lab.SSH(t.Context(), host, "while "+backup+"second; do :; done"))
 	w.cutPowerWhen(t, snapshots, host, "test -s /var/lib/etcd-backups/new.db.part")
 	if got := w.ssh(t, host, whole); !strings.HasPrefix(got, before) {
 		t.Errorf("whole snapshots after the power cut:\n%s\nbefore it:\n%s", got, before)
@@ -65,7 +63,7 @@ done; true`
 			return r.String()
 		}
 		for _, f := range doc.Findings {
-			// The emulated disk is too slow for etcd, and status reports each stall for 15 minutes.
+			// The emulated disk is too slow for etcd.
 			emulated := f.Code == "etcd-disk-slow" && slices.Equal(f.Hosts, []string{host})
 			if f.Severity != status.Warning && !emulated {
 				t.Log(f.Text)
@@ -75,11 +73,11 @@ done; true`
 		return ""
 	})
 	w.apply(t)
-	succeeds(host, backup+"third")
+	w.ssh(t, host, backup+"third")
 	if got, files := w.ssh(t, host, whole), w.ssh(t, host, all); got != files || len(got) <= len(before) {
 		t.Errorf("after the next snapshot, the directory has\n%s\nof which these are whole snapshots:\n%s", files, got)
 	}
-	if keys := strings.Fields(succeeds(host, etcdctl+" get --prefix --keys-only /test/")); len(keys) != 8 {
+	if keys := strings.Fields(w.ssh(t, host, etcdctl+" get --prefix --keys-only /test/")); len(keys) != 8 {
 		t.Errorf("etcd has the keys %v", keys)
 	}
 	w.settles(t, vmWait, "after the power cut")
