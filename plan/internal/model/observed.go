@@ -65,16 +65,19 @@ func (o Observed) DisturbingHosts() []string {
 	return slices.DeleteFunc(o.FailedHosts(), func(host string) bool { return !o.Vitals[host].DisturbsServices() })
 }
 
-// SlowAPI reports whether the Vitals show an API server that waits for etcd, and none that is fast.
-func (o Observed) SlowAPI() (slow bool) {
+// SlowAPI reports whether the Vitals show a slow etcd member, a slow API server, and no fast one.
+// Latency alone proves nothing, because the workstation may be far from the cluster.
+func (o Observed) SlowAPI() bool {
 	const fast = 250 * time.Millisecond
+	var member, server bool
 	for _, v := range o.Vitals {
 		if v.APILatency > 0 && v.APILatency < fast {
 			return false
 		}
-		slow = slow || v.APILatency > 0 || v.APIErr != nil && fact.SlowEtcdExplains(v.APIErr.Error())
+		member = member || v.SlowSync > 0 || v.EtcdSilent
+		server = server || v.APILatency > 0 || v.APIErr != nil && fact.SlowEtcdExplains(v.APIErr.Error())
 	}
-	return slow
+	return member && server
 }
 
 // SlowLeader returns the host of etcd's leader if that member slows down all API servers, or "".
