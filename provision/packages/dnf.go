@@ -24,8 +24,11 @@ func (dnf) OnlyFromBundle() string              { return OnlyForDNF }
 func (dnf) Download() string                    { return dnfDownload }
 func (dnf) failures() ([]cause, *regexp.Regexp) { return dnfCauses, unreadableRepository }
 
+// TryDownload refreshes the metadata only after a failure, because that can take minutes.
 func (dnf) TryDownload(name string) string {
-	return `dnf -q -y --refresh --setopt=install_weak_deps=False --setopt='*.skip_if_unavailable=True' --downloadonly --destdir="$PWD" install ` + shell.Quote(name) + "\n"
+	return shell.Set("name", name) + `get() { dnf -q -y "$@" --setopt=install_weak_deps=False --setopt='*.skip_if_unavailable=True' --downloadonly --destdir="$PWD" install "$name"; }
+get --setopt='*.metadata_expire=never' 2>/dev/null || get --refresh
+`
 }
 
 func (dnf) List() string {
