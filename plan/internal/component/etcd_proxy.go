@@ -34,7 +34,7 @@ func (c *Compiler) etcdProxy(h inventory.Host) (files []resource.Input, started 
 	}
 	f := newFailover(layout.EtcdProxyPort, time.Second, memberGrace, memberHold)
 	f.Servers, f.CAFile, f.Certificate = c.membersByPreference(h), layout.EtcdProxyCAFile, layout.EtcdProxyPair
-	f.Ready = "200,404" // early releases of etcd 3.5 have no /readyz
+	f.Ready = "200,404" // during a takeover, a member may be older than 3.5.11, and have no /readyz
 
 	haproxy := resource.Package{Name: "haproxy"}
 	c.Add(h.Name, haproxy)
