@@ -45,6 +45,7 @@ func helmPiece() piece {
 	build := goModule{
 		Require:  []moduleVersion{{module, "v" + helmVersion}},
 		Programs: []string{module + "/cmd/helm"},
+		Shared:   true,
 		X:        map[string]string{module + "/internal/version.version": "v" + helmVersion},
 	}
 	return piece{

@@ -15,6 +15,7 @@ func containerdPiece(v Versions, t target) piece {
 	programs := []string{"containerd", "containerd-shim-runc-v2", "ctr"}
 	module := goModule{
 		Target:  t,
+		Shared:  true,
 		Require: []moduleVersion{{path, version}},
 		X:       map[string]string{path + "/version.Version": version},
 	}

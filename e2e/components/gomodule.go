@@ -16,8 +16,8 @@ import (
 // goModule builds Go programs in a temporary module that depends on the programs' modules. The
 // struct contains only data, so it also serves as the recipe from which a cache key is computed.
 //
-// Require lists only the programs' own modules. Each of these modules determines the versions of
-// its dependencies, as if it were the main module. `go build -mod=mod` adds the dependencies to
+// Require lists only the programs' own modules. They determine the versions of their dependencies,
+// except for sharedModules. `go build -mod=mod` adds the dependencies to
 // go.mod and go.sum. `go mod tidy` is not run, because it would also fetch all test dependencies.
 type goModule struct {
 	Require  []moduleVersion
@@ -29,6 +29,9 @@ type goModule struct {
 	X        map[string]string // string variables set by the linker
 	CGO      bool              // whether to enable cgo; the binary is still linked statically
 	Target   target            `json:",omitempty"`
+	// Shared selects sharedModules. They are not in the cache key, because an update of kinstall's
+	// dependencies does not justify minutes of rebuilding.
+	Shared bool `json:"-"`
 }
 
 type moduleVersion struct {
@@ -65,6 +68,9 @@ func (m goModule) goMod() string {
 	fmt.Fprintf(&b, "module %s\n\ngo %s\n", ownModule, goLanguage)
 	for _, r := range m.Require {
 		fmt.Fprintf(&b, "\nrequire %s %s\n", r.Path, r.Version)
+	}
+	if m.Shared {
+		writeSharedModules(&b)
 	}
 	for _, r := range m.Replace {
 		fmt.Fprintf(&b, "\nreplace %s => %s %s\n", r.Old, r.New.Path, r.New.Version)
@@ -153,7 +159,8 @@ var majorVersion = regexp.MustCompile(`^v[0-9]+$`)
 // stagedModules returns the replace directives that are needed to build a Kubernetes module outside
 // its repository. The module's go.mod replaces some dependencies with directories in ./staging,
 // which a downloaded module does not have. The returned directives select the published versions of
-// these dependencies instead.
+// these dependencies instead. They also pin the module's own versions of gRPC and etcd, because
+// failover depends on them.
 func stagedModules(ctx context.Context, w *workshop, module moduleVersion, published string) ([]replacement, error) {
 	dir, err := w.mkdir("download")
 	if err != nil {
@@ -166,6 +173,7 @@ func stagedModules(ctx context.Context, w *workshop, module moduleVersion, publi
 		return nil, err
 	}
 	var goMod struct {
+		Require []moduleVersion
 		Replace []struct {
 			Old struct{ Path string }
 			New struct{ Path string }
@@ -184,6 +192,11 @@ func stagedModules(ctx context.Context, w *workshop, module moduleVersion, publi
 	}
 	if len(staged) == 0 {
 		return nil, fmt.Errorf("go.mod of %s %s replaces no staged module: its layout has changed", module.Path, module.Version)
+	}
+	for _, r := range goMod.Require {
+		if r.Path == "google.golang.org/grpc" || strings.HasPrefix(r.Path, "go.etcd.io/") {
+			staged = append(staged, replacement{Old: r.Path, New: r})
+		}
 	}
 	return staged, nil
 }

@@ -47,6 +47,7 @@ func coreDNSPiece(v Versions, t target) piece {
 		Require: []moduleVersion{{"github.com/coredns/coredns", "v" + v.CoreDNS}},
 		Main:    images.CoreDNS(),
 		Target:  t,
+		Shared:  true,
 	}
 	return piece{
 		name: t.qualify("coredns"), version: v.CoreDNS, recipe: module,

@@ -103,5 +103,6 @@ func buildStaged(ctx context.Context, w *workshop, m goModule, v Versions) (bin 
 	if m.Replace, err = stagedModules(ctx, w, m.Require[0], stagedVersion(v.Kubernetes)); err != nil {
 		return "", err
 	}
+	m.Shared = stagedVersion(v.Kubernetes) == sharedKubernetes
 	return m.build(ctx, w)
 }
