@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"net/netip"
 	"slices"
 	"time"
 
@@ -21,6 +22,9 @@ func NewOfflineKeys(inv *inventory.Inventory, files map[string][]byte, now time.
 	return expected.NewKeys(inv, files, now)
 }
 
+// NoOfflineKeys returns the keys of a cluster that is not installed yet.
+func NoOfflineKeys(now time.Time) *OfflineKeys { return expected.NoKeys(now) }
+
 // Unread returns content that stands in for a secret file. It changes with the argument.
 func Unread(identity []byte) []byte { return component.Unread(identity) }
 
@@ -38,9 +42,28 @@ func (r Revision) DiffFrom(old Revision, keys *OfflineKeys) (*Delta, error) {
 		return nil, err
 	}
 	cluster.Record(old.Diff(old.observe(cluster)).Items)
+	return r.diffWith(cluster), nil
+}
+
+// Installation compares the revision with empty machines. The result must not be applied.
+func (r Revision) Installation(keys *OfflineKeys) *Delta {
+	return r.diffWith(expected.Empty(r.Inventory, keys))
+}
+
+func (r Revision) diffWith(cluster *expected.Cluster) *Delta {
 	d := r.Diff(r.observe(cluster))
 	cluster.Reword(d.Items, d.Observed.Cluster)
-	return d, nil
+	if !slices.ContainsFunc(r.Inventory.Hosts, func(h inventory.Host) bool { return onInternet(h.Address) || onInternet(h.AddressV6) }) {
+		d.Risks = slices.DeleteFunc(d.Risks, func(p Problem) bool { return p.Code == CodePublicPorts })
+	}
+	return d
+}
+
+// exampleNetworks are reserved for documentation (RFC 5737 and RFC 3849).
+var exampleNetworks = []string{"192.0.2.0/24", "198.51.100.0/24", "203.0.113.0/24", "2001:db8::/32"}
+
+func onInternet(a netip.Addr) bool {
+	return inventory.IsPublic(a) && !slices.ContainsFunc(exampleNetworks, func(n string) bool { return netip.MustParsePrefix(n).Contains(a) })
 }
 
 // observe asks what provision/fleet asks a real cluster.

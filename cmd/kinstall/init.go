@@ -62,7 +62,8 @@ func (a *app) init(c *cli.Context) error {
 	if _, err := os.Lstat(path); err == nil {
 		return exit.Usage("choose another file name, or remove the file first", "%s already exists and was not overwritten", path)
 	}
-	text, next := inventory.Starter(), "Put your hosts' addresses into it, then:\n  kinstall validate "+path+"\n  kinstall plan "+path
+	text, next := inventory.Starter(), "To preview the installation without machines:\n  "+previewCommand(path)+
+		"\nTo install, put your hosts' addresses into the file, then:\n  kinstall validate "+path+"\n  kinstall plan "+path
 	if len(hosts) == 0 && !isInventory(path) {
 		next += "\nIf " + path + " is a host, remove that file, and run: kinstall init USER@" + path
 	}

@@ -5,6 +5,7 @@
 # reachable by SSH), then:
 #
 #   kinstall validate inventory.hcl     check this file
+#   kinstall diff     inventory.hcl     preview the installation, without machines
 #   kinstall plan     inventory.hcl     see what would change on the machines
 #   kinstall apply    inventory.hcl     change it
 #

@@ -25,6 +25,12 @@ func NewOffline(changedSecrets, changedAddons []string) *Offline {
 	return o
 }
 
+// AssumeEmptyHosts replaces the assumptions of NewOffline with those of a first installation.
+func (o *Offline) AssumeEmptyHosts() {
+	o.Unknown = slices.Replace(o.Unknown, 0, 2, "There is no old inventory, so this is a first installation on empty Debian hosts.",
+		"Not known: the results of the preflight checks, secrets, and digests that begin with zeros.")
+}
+
 // Add appends a sentence about some names, if there are any.
 func (o *Offline) Add(text string, names []string) {
 	if len(names) > 0 {

@@ -63,8 +63,13 @@ func Text(w io.Writer, doc Document, o Options) error {
 	t.workloads()
 	t.health()
 	t.rollouts()
-	t.overview(sections)
+	preview := doc.Offline != nil && o.Brief && !o.Verbose
+	if !preview {
+		t.overview(sections)
+	}
 	switch {
+	case preview:
+		t.preview()
 	case !o.Verbose && doc.hasSettings():
 		t.settings(doc.sections())
 	case !o.Verbose && o.Brief:

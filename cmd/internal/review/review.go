@@ -23,6 +23,7 @@ import (
 )
 
 // Request names the inventories. Old can also be REVISION or REVISION:PATH in the repository of New.
+// If Old is empty, or is a revision that lacks the inventory, the change is the first installation.
 type Request struct {
 	Old, New string
 	Vars     map[string]string
@@ -95,6 +96,9 @@ func (r *Request) locate(ctx context.Context, dir string) error {
 		}
 		r.VarFiles[i] = c.name(path)
 	}
+	if r.Old == "" {
+		return nil
+	}
 	revision, name, named := strings.Cut(r.Old, ":")
 	if !named {
 		name = c.name(r.New)
@@ -120,9 +124,17 @@ func (r *Request) locate(ctx context.Context, dir string) error {
 		return fmt.Errorf("can't read the revision %s: %w", revision, err)
 	}
 	r.Old, r.extracted = filepath.Join(dir, name), true
-	if _, err := os.Lstat(r.Old); err != nil {
-		return exit.Usage("if the inventory was moved, use REVISION:PATH. A new cluster needs `kinstall plan`", "kinstall diff: the revision %s has no file %s", revision, name)
+	if _, err := os.Lstat(r.Old); err == nil {
+		return nil
 	}
+	if named {
+		return exit.Usage("check the path, which starts at the top of the repository", "kinstall diff: the revision %s has no file %s", revision, name)
+	}
+	if moved := c.removedInventory(dir); moved != "" {
+		return exit.Usage(fmt.Sprintf("if the inventory was moved, use %s:%s as OLD. For a new cluster, use %s", revision, moved, os.DevNull),
+			"kinstall diff: the revision %s has no file %s, and this change removes %s", revision, name, moved)
+	}
+	r.Old = ""
 	return nil
 }
 
@@ -135,6 +147,9 @@ func (result *Result) add(old, changed hcl.Diagnostics) bool {
 }
 
 func (result *Result) compare(ctx context.Context, r Request) error {
+	if r.Old == "" {
+		return result.install(ctx, r)
+	}
 	old, oldDiags, err := loadOld(r, result.Sources)
 	if err != nil {
 		return err

@@ -103,6 +103,11 @@ for name in a b; do object Pod p "spec: {containers: [{name: $name, image: i}]}"
 		"a missing secret":         {keyFile, "", "No changes."},
 		"an ignored secret":        {keyFile, "head -c 32 /dev/urandom | base64 >key", "No changes."},
 		"a secret variable":        {`add 'variable "v" { sensitive = true }'`, "", "No changes."},
+		"a first pull request":     {"mv inventory.hcl ..; touch README", "mv ../inventory.hcl .", "first installation"},
+		"its chart":                {"mv inventory.hcl ..; touch README", "mv ../inventory.hcl .; " + random, "+ release default/c"},
+		"its remote chart":         {"mv inventory.hcl ..; touch README", "mv ../inventory.hcl .; " + remote, "need a download: r"},
+		"a second cluster":         {"mv inventory.hcl other.hcl", "cp other.hcl inventory.hcl", "first installation"},
+		"a moved inventory":        {"mv inventory.hcl other.hcl", "mv other.hcl inventory.hcl", "this change removes other.hcl"},
 		"a file called HEAD":       {"", "sed -i s/1.36.3/1.36.4/ inventory.hcl; cp inventory.hcl HEAD", "Upgrade of"},
 	} {
 		t.Run(name, func(t *testing.T) {

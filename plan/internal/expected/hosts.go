@@ -51,6 +51,12 @@ func New(p *model.Index, keys *Keys, queries func(host string) []fact.Query, cha
 	return c, nil
 }
 
+// Empty returns the machines of an inventory before its first installation.
+func Empty(inv *inventory.Inventory, keys *Keys) *Cluster {
+	p := &model.Index{Inventory: inv}
+	return &Cluster{plan: p, keys: keys, api: newAPI(p, nil)}
+}
+
 func (c *Cluster) newMachine(name string) fact.Set {
 	return fact.NewSet(fact.Host{
 		Hostname: name, MachineID: name, OS: "debian", Time: c.keys.now, DiskFree: map[string]int64{"/": 1 << 40},

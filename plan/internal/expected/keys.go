@@ -56,6 +56,9 @@ func NewKeys(inv *inventory.Inventory, files map[string][]byte, now time.Time) *
 	return k
 }
 
+// NoKeys stands in for a pki directory that does not exist yet.
+func NoKeys(now time.Time) *Keys { return &Keys{now: now, all: keyset.Set{}} }
+
 // Keys returns the fingerprints.
 func (k *Keys) Keys() keyset.Set { return k.all }
 
