@@ -98,8 +98,8 @@ lab-down: build ## remove the lab's machines, and keep the caches
 	bin/lab down
 
 # Runs go test, and reports the tests that are skipped without an accepted reason.
-TEST := set -o pipefail && $(GO) test -json
-REPORT := go run ./cmd/internal/testreport
+REPORT = $(GO) run ./cmd/internal/testreport $(if $(RECORD),-record $(RECORD) -target $@ -commit $(VERSION))
+TEST = $(REPORT) --
 PROGRAMS := $(CURDIR)/bin/programs
 
 .PHONY: test
@@ -111,12 +111,12 @@ test: needs-test build ## run unit and integration tests, and the main path of e
 		export KINSTALL_ETCD='$(PROGRAMS)/etcd' KINSTALL_KUBE_APISERVER='$(PROGRAMS)/kube-apiserver' KINSTALL_COREDNS='$(PROGRAMS)/coredns'; \
 	fi; \
 	export GOGC=400 GOMEMLIMIT=6GiB KINSTALL_TESTS=addons; \
-	$(TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 45m -skip '^TestAddonsWithHelm' ./provision $$(go list ./... | grep -v '/e2e$$') | $(REPORT)
+	$(TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 45m -skip '^TestAddonsWithHelm' ./provision $$(go list ./... | grep -v '/e2e$$')
 	@# The end-to-end tests measure durations, so they run alone.
-	$(TEST) -timeout 60m -count 1 ./e2e | $(REPORT) -v
+	$(E2E) -timeout 60m ./e2e
 
-# Runs the end-to-end tests that "make test" skips; see partOf in e2e.
-E2E := $(GO) test -timeout 180m -count 1 -v
+# Runs long tests. KINSTALL_TESTS enables those that "make test" skips; see partOf in e2e.
+E2E = $(REPORT) -v -- -timeout 180m -count 1
 
 .PHONY: test-networks
 test-networks: export KINSTALL_TESTS = networks
@@ -126,7 +126,7 @@ test-networks: needs-test-networks build ## test each pod network, network polic
 .PHONY: test-changes
 test-changes: export KINSTALL_TESTS = changes
 test-changes: needs-test-changes build ## test rolling updates, rollbacks, scaling of nodes and etcd, and upgrades (2 hours)
-	$(GO) test -count 1 -timeout 90m -run '^(TestSimul|TestRolloutGuarantees|TestUpgradeInterrupted|TestKeyChangesKeepDataReadable)' ./plan ./plan/internal/upgrade ./plan/keyring ./plan/rollout -rapid.checks=500 -rapid.seed=$$(date +%s)
+	$(TEST) -count 1 -timeout 90m -run '^(TestSimul|TestRolloutGuarantees|TestUpgradeInterrupted|TestKeyChangesKeepDataReadable)' ./plan ./plan/internal/upgrade ./plan/keyring ./plan/rollout -rapid.checks=500 -rapid.seed=$$(date +%s)
 	$(E2E) -run '^Test(Changes.*|Members|Hosts|HostsAndVersions|Upgrade)$$' ./e2e
 
 .PHONY: test-access
@@ -210,12 +210,23 @@ test-conformance: export KINSTALL_TESTS = conformance
 test-conformance: needs-test-conformance build ## run the Kubernetes conformance tests on the inventory that init writes (65 minutes)
 	$(E2E) -run '^TestConformance$$' ./e2e
 
+# Runs the TARGETS with a record, and prints its summary. After a success, the next run starts over.
+RESUMABLE = $(MAKE) --keep-going RECORD=bin/$@.jsonl $(TARGETS); made=$$?; \
+	$(REPORT) -record bin/$@.jsonl && [ $$made = 0 ] && mv bin/$@.jsonl bin/$@.passed.jsonl
+
 .PHONY: test-all
-test-all: needs-test-all test test-networks test-changes test-access test-operations test-addons test-recipes test-earlier test-packages test-distributions test-states test-availability test-sick test-examples test-vm test-newcomer test-import test-faults ## run all of the tests above, and test-faults (15 hours)
+test-all: TARGETS = test $(addprefix test-,networks changes access operations addons recipes earlier packages distributions states availability sick examples import faults)
+test-all: needs-test-all build ## run test-faults and the tests above, except test-conformance and those of test-release; continues an unfinished run (13 hours)
+	$(RESUMABLE)
+
+.PHONY: test-release
+test-release: TARGETS = test-vm test-newcomer
+test-release: needs-test-release build ## run test-vm and test-newcomer; continues an unfinished run (3 hours without KVM)
+	$(RESUMABLE)
 
 .PHONY: test-faults
 test-faults: needs-test-faults ## inject a kill, disconnect, power failure, full disk or lost lock between any two script commands, then apply again; updates docs/concepts/reliability.md (30 minutes)
-	. .ci/go-toolchain && KINSTALL_FAULTS=all go test -timeout 300m -parallel 8 -count 1 -v -run '^(TestFaults|TestKilledWhileWritingBesideTheInventory|TestTwoAppliesAtOnce)$$' ./provision -update
+	export KINSTALL_FAULTS=all; $(E2E) -timeout 300m -parallel 8 -run '^(TestFaults|TestKilledWhileWritingBesideTheInventory|TestTwoAppliesAtOnce)$$' ./provision -update
 
 # The packages that test-short and lint check.
 PKG = $(if $(LINUX),./...,./plan/...)

@@ -73,7 +73,8 @@ sets() {
 	test-vm) echo lab e2e vm arm64 ;;
 	test-newcomer) echo lab vm ;;
 	test-networks | test-addons | test-examples | test-operations | bench) echo lab e2e cgo ;;
-	test-all) echo unit lab e2e cgo vm arm64 test test-vm test-access test-addons test-states ;;
+	test-all) echo unit lab e2e cgo test test-access test-addons ;;
+	test-release) echo lab e2e vm arm64 test-vm ;;
 	test-*) echo lab e2e ;;
 	esac
 }

@@ -23,7 +23,11 @@ func TestDies(t *testing.T)   { t.Log("last words"); os.Exit(3) }
 	}
 	events, _ := exec.CommandContext(t.Context(), "go", "test", "-json", file).Output() // fails on purpose
 	var out strings.Builder
-	skipped, err := report(bytes.NewReader(events), &out, false)
+	var saved []string
+	skipped, err := report(bytes.NewReader(events), &out, false, func(r result) { saved = append(saved, r.Test+" "+r.Result) })
+	if got := strings.Join(saved, ", "); got != "TestQuiet pass, TestTool skip, TestBroken fail, TestDies fail" {
+		t.Errorf("saved: %s", got)
+	}
 	if err != nil || len(skipped) != 1 || !strings.Contains(skipped[0], "no groff") {
 		t.Errorf("skipped: %q, %v", skipped, err)
 	}
@@ -31,5 +35,38 @@ func TestDies(t *testing.T)   { t.Log("last words"); os.Exit(3) }
 		if strings.Contains(out.String(), text) != want {
 			t.Errorf("the output has %q: %t\n%s", text, !want, &out)
 		}
+	}
+}
+
+func TestResume(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("sample_test.go", []byte(`package sample
+import ("os"; "testing")
+func TestOnce(t *testing.T)     { if os.Mkdir("once", 0o700) != nil { t.Error("ran again") } }
+func TestOnceMore(t *testing.T) { if os.Mkdir("more", 0o700) == nil { os.Exit(3) } }
+func TestLast(t *testing.T)     {}
+`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	args := []string{"-count", "1", "./sample_test.go"}
+	for _, c := range []struct {
+		commit, want string
+		fails        bool
+	}{
+		{"one", "FAIL: long ./sample_test.go TestOnceMore (0s, at one)", true},
+		{"two", "passed only on a later try: long ./sample_test.go TestOnceMore", false},
+		{"three", "3 tests have passed, at one, two.", false},
+	} {
+		var out strings.Builder
+		o := options{record: "record", target: "long", commit: c.commit}
+		if err := o.run(args, &out); err != nil {
+			t.Fatalf("the run does not continue: %v\n%s", err, &out)
+		}
+		if err := o.run(nil, &out); (err != nil) != c.fails || !strings.Contains(out.String(), c.want) {
+			t.Errorf("want %q, got %v:\n%s", c.want, err, &out)
+		}
+	}
+	if (options{}).run(args, &strings.Builder{}) == nil {
+		t.Error("without a record, a failed test is no error")
 	}
 }

@@ -1,0 +1,112 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"time"
+)
+
+// subject is a top-level test. Without Package and Test, it is a whole `go test` command.
+type subject struct{ Command, Package, Test string }
+
+// result is one line of a record.
+type result struct {
+	subject
+	Result  string // pass, fail or skip
+	Seconds float64
+	Commit  string
+}
+
+// record is the file with the results of a long run, oldest first.
+type record struct {
+	path    string
+	results []result
+}
+
+func readRecord(path string) (*record, error) {
+	content, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	r := &record{path: path}
+	for line := range bytes.Lines(content) {
+		var one result
+		if json.Unmarshal(line, &one) == nil { // a power failure can leave half a line, whose test runs again
+			r.results = append(r.results, one)
+		}
+	}
+	return r, nil
+}
+
+// add writes a result at once, because the run may be stopped. It does nothing if there is no path.
+func (r *record) add(one result) error {
+	if r.path == "" {
+		return nil
+	}
+	file, err := os.OpenFile(r.path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	return errors.Join(json.NewEncoder(file).Encode(one), file.Close())
+}
+
+// latest returns the last result of each subject.
+func (r *record) latest() (results []result) {
+	seen := map[subject]bool{}
+	for _, one := range slices.Backward(r.results) {
+		if !seen[one.subject] {
+			seen[one.subject], results = true, append(results, one)
+		}
+	}
+	slices.Reverse(results)
+	return results
+}
+
+// passed returns the tests of a command that have passed. It includes "" if the whole command has.
+func (r *record) passed(command string) (tests []string) {
+	for _, one := range r.latest() {
+		if one.Command == command && one.Result == "pass" {
+			tests = append(tests, one.Test)
+		}
+	}
+	return tests
+}
+
+// summarize prints what needs attention, and reports whether all commands have passed.
+func (r *record) summarize(out io.Writer) (ok bool) {
+	failed := map[subject]bool{}
+	for _, one := range r.results {
+		failed[one.subject] = failed[one.subject] || one.Result == "fail"
+	}
+	var commits []string
+	passed, open := 0, 0
+	for _, one := range r.latest() {
+		verdict := strings.ToUpper(one.Result)
+		switch {
+		case one.Result != "pass" && slices.Contains(r.passed(one.Command), ""):
+			continue // the test was renamed or removed
+		case one.Result != "pass":
+			open++
+		case one.Test == "":
+			continue
+		default:
+			if passed++; !slices.Contains(commits, one.Commit) {
+				commits = append(commits, one.Commit)
+			}
+			if !failed[one.subject] {
+				continue
+			}
+			verdict = "passed only on a later try"
+		}
+		fmt.Fprintf(out, "%s: %s (%s, at %s)\n", verdict, strings.TrimSpace(one.Command+" "+one.Test), time.Duration(one.Seconds)*time.Second, one.Commit)
+	}
+	fmt.Fprintf(out, "%d tests have passed, at %s.\n", passed, strings.Join(commits, ", "))
+	return open == 0 && passed > 0
+}
