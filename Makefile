@@ -28,6 +28,14 @@ LINUX := $(filter Linux,$(shell uname -s))
 # .ci/go-toolchain installs Go if the machine has none.
 GO := . .ci/go-toolchain && go
 
+# All targets, and the lab's components, use these flags, so that each package is compiled once.
+# Nothing reads the debug information, and the linter runs vet.
+COMPILE := -trimpath -gcflags=all=-dwarf=false
+export GOFLAGS := $(or $(GOFLAGS),$(shell go env GOFLAGS 2>/dev/null)) $(COMPILE) -vet=off
+export CGO_ENABLED := 0
+# The compiler, the linter and the tests then spend less time on garbage collection.
+QUICK_GC := export GOGC=400 GOMEMLIMIT=6GiB
+
 # The PATH of a user, and of root after "su", may lack these directories.
 export PATH := $(PATH):/usr/sbin:/sbin
 
@@ -44,15 +52,14 @@ help: ## list the targets
 
 .PHONY: build
 build: ## build bin/kinstall and bin/lab
-	. .ci/go-toolchain && CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/kinstall $(if $(LINUX),./cmd/lab)
+	$(QUICK_GC); $(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/kinstall $(if $(LINUX),./cmd/lab)
 	@# After "sudo make", the user must still be able to build.
 	@if [ "$$(id -u)" = 0 ] && [ -n "$${SUDO_UID-}" ] && [ -n "$$(find . -prune -user "$$SUDO_UID")" ]; then chown -hR "$$SUDO_UID:$$SUDO_GID" bin; fi
 
 DIST ?= dist
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
-# Pin the toolchain and the flags, so that the build is reproducible. With other flags than
-# those of .ci/run, CI would compile everything twice.
-PACKAGES_GO := GOTOOLCHAIN=go1.26.8 GOFLAGS='-buildvcs=false -trimpath -gcflags=all=-dwarf=false' CGO_ENABLED=0
+# Pin the toolchain and the flags, so that the build is reproducible.
+PACKAGES_GO := GOTOOLCHAIN=go1.26.8 GOFLAGS='-buildvcs=false $(COMPILE)'
 
 .PHONY: packages
 packages: export SOURCE_DATE_EPOCH = $(shell git log -1 --format=%ct)
@@ -77,7 +84,7 @@ nfpm: $(NFPM) # print the path of nfpm, for tests
 	@echo $(NFPM)
 
 $(NFPM):
-	. .ci/go-toolchain && GOBIN=$(dir $@) go install github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM_VERSION)
+	$(QUICK_GC); . .ci/go-toolchain && GOBIN=$(dir $@) go install github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM_VERSION)
 
 .PHONY: lab
 lab: build ## boot four lab machines and install a cluster on them
@@ -105,12 +112,11 @@ PROGRAMS := $(CURDIR)/bin/programs
 .PHONY: test
 test: needs-test build ## run unit and integration tests, and the main path of every command on lab machines (50 minutes)
 	@# If the components can't be built here, the tests that need them are skipped.
-	@# With a higher GOGC, the compiler and the tests spend less time on garbage collection.
 	@# The tests of provision take longest and often wait, so they start first, and one more package runs in parallel.
 	if . .ci/go-toolchain && bin/lab components -programs '$(PROGRAMS)'; then \
 		export KINSTALL_ETCD='$(PROGRAMS)/etcd' KINSTALL_KUBE_APISERVER='$(PROGRAMS)/kube-apiserver' KINSTALL_COREDNS='$(PROGRAMS)/coredns'; \
 	fi; \
-	export GOGC=400 GOMEMLIMIT=6GiB KINSTALL_TESTS=addons; \
+	$(QUICK_GC) KINSTALL_TESTS=addons; \
 	$(TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 45m -skip '^TestAddonsWithHelm' ./provision $$(go list ./... | grep -v '/e2e$$')
 	@# The end-to-end tests measure durations, so they run alone.
 	$(E2E) -timeout 60m ./e2e
@@ -257,13 +263,13 @@ SHELLCHECK := shellcheck --shell=sh --severity=warning --exclude=SC2154,SC1007,S
 
 .PHONY: lint
 lint: needs-lint $(GOLANGCI) ## run golangci-lint and shellcheck
-	. .ci/go-toolchain && $(GOLANGCI) run $(PKG)
+	$(QUICK_GC); . .ci/go-toolchain && $(GOLANGCI) run $(PKG)
 	@if ! command -v shellcheck >/dev/null; then echo "shellcheck is not installed, so the shell scripts were not checked"; \
 	else find cmd plan provision .ci/go-toolchain e2e/lab/install.sh ! -path 'provision/probe/sh/*' ! -name probe.sh \( -name '*.sh' -o -name go-toolchain \) -exec $(SHELLCHECK) {} + && \
 		cat provision/probe/probe.sh provision/probe/sh/*.sh | $(SHELLCHECK) -; fi
 
 $(GOLANGCI):
-	. .ci/go-toolchain && GOBIN=$(dir $@) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
+	$(QUICK_GC); . .ci/go-toolchain && GOBIN=$(dir $@) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
 
 # The last commit whose exported Go names are promised.
 PROMISED := a828c7ff
@@ -284,11 +290,11 @@ compatibility: $(PROMISED_API) ## check that the exported Go names of all import
 		grep -v -e '^- ./e2e/components.*: value changed' -e '\.FormatVersion: value changed' -e '^- ./plan/inventory.Rollout.Checks: removed$$'
 
 $(PROMISED_API): | $(APIDIFF)
-	. .ci/go-toolchain && dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
+	$(QUICK_GC); . .ci/go-toolchain && dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
 	git archive $(PROMISED) | tar -x -C "$$dir" && (cd "$$dir" && $(APIDIFF) -m -w api $(MODULE)) && mv "$$dir/api" $@
 
 $(APIDIFF):
-	. .ci/go-toolchain && GOBIN=$(dir $@) go install golang.org/x/exp/cmd/apidiff@$(APIDIFF_VERSION)
+	$(QUICK_GC); . .ci/go-toolchain && GOBIN=$(dir $@) go install golang.org/x/exp/cmd/apidiff@$(APIDIFF_VERSION)
 
 .PHONY: bench
 bench: export KINSTALL_TESTS = bench
