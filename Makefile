@@ -272,7 +272,7 @@ $(GOLANGCI):
 	$(QUICK_GC); . .ci/go-toolchain && GOBIN=$(dir $@) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
 
 # The last commit whose exported Go names are promised.
-PROMISED := a828c7ff
+PROMISED := 91c90e71
 PROMISED_API := $(dir $(APIDIFF))$(PROMISED).export
 MODULE := github.com/kinstall/kinstall
 
@@ -280,14 +280,13 @@ MODULE := github.com/kinstall/kinstall
 # This command prints those names, such as model.Step. Internal types without an alias are not checked.
 ALIASED := git grep -hE '^(type |[[:blank:]])[A-Z][[:alnum:]]* += [a-z]+\.[A-Z]' $(PROMISED) -- '*.go' ':!*_test.go' ':!*internal/*' | sed -E 's/[^=]*= ([[:alnum:].]+).*/\1/'
 
-# Two changes are accepted. Some constants contain versions. Rollout.Checks is in an embedded
-# pointer, because Rollout must stay comparable, as an earlier commit promised.
+# Some constants contain versions, so their values may change.
 .PHONY: compatibility
 compatibility: $(PROMISED_API) ## check that the exported Go names of all importable packages still work
 	. .ci/go-toolchain && changes=$$($(APIDIFF) -m -allow-internal -incompatible $(PROMISED_API) $(MODULE) 2>&1) || { echo "$$changes"; exit 1; }; \
 	aliased=$$($(ALIASED) | sed 's/\./[.][(*]*/' | paste -sd '|' -); \
 	! awk -v aliased="^- [^ ]*/($$aliased)[.:)]" 'NF && (!/^- (package )?[^ ]*\/internal\// || $$0 ~ aliased)' <<<"$$changes" | \
-		grep -v -e '^- ./e2e/components.*: value changed' -e '\.FormatVersion: value changed' -e '^- ./plan/inventory.Rollout.Checks: removed$$'
+		grep -v -e '^- ./e2e/components.*: value changed' -e '\.FormatVersion: value changed'
 
 $(PROMISED_API): | $(APIDIFF)
 	$(QUICK_GC); . .ci/go-toolchain && dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
