@@ -34,6 +34,13 @@ func TestReadmePlan(t *testing.T) {
 	if err := render.Text(&printed, document, render.Options{Width: 100}); err != nil {
 		t.Fatal(err)
 	}
+	_, excerpt, _ := strings.Cut(readme, "```\n")
+	excerpt, _, _ = strings.Cut(excerpt, "```")
+	for line := range strings.Lines(excerpt) {
+		if !strings.Contains(printed.String(), line) {
+			t.Errorf("the plan lacks this line of the README's excerpt: %s", line)
+		}
+	}
 	want := readme[:sample[2]] + printed.String() + readme[sample[3]:]
 	if *plantest.Update {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {

@@ -31,7 +31,7 @@ func TestReadme(t *testing.T) {
 			th := newTestHarness(t)
 			th.fleet.apply = succeed
 			if args[0] != "init" {
-				write(t, "inventory.hcl", string(example[1]))
+				write(t, args[len(args)-1], string(example[1]))
 			}
 			th.fleet.observed.Hosts = map[string]plan.Observation{}
 			for _, login := range args {
