@@ -156,10 +156,11 @@ func (a *app) showBeforeApply(c *cli.Context, approved *approvedPlan, s *survey)
 	return a.checkSavedPlan(c, approved, s, doc)
 }
 
-// isBrief reports whether apply or diff prints only a summary. They do so for a first installation,
-// where a list of hundreds of steps would hide the few steps that need attention.
+// isBrief reports whether apply prints only a summary of the plan and of the progress. It does so
+// for a first installation, where a list of hundreds of steps would hide the few steps that need
+// attention.
 func isBrief(c *cli.Context, doc render.Document) bool {
-	return (c.Command.Name == "apply" || c.Command.Name == "diff") && doc.FirstInstallation() && !c.Bool("verbose") && !c.Bool("json")
+	return c.Command.Name == "apply" && doc.FirstInstallation() && !c.Bool("verbose") && !c.Bool("json")
 }
 
 // executePlan applies the delta and displays the progress.

@@ -10,6 +10,8 @@ type Offline struct {
 	Unknown        []string `json:"unknown"`                   // what the comparison can't know, as sentences
 	ChangedSecrets []string `json:"changed_secrets,omitempty"` // the encrypted files that differ
 	ChangedAddons  []string `json:"changed_addons,omitempty"`  // the add-ons that differ, and were not downloaded
+
+	emptyHosts bool
 }
 
 const offlineTitle = "compared without the cluster, so this can't be applied"
@@ -25,9 +27,11 @@ func NewOffline(changedSecrets, changedAddons []string) *Offline {
 	return o
 }
 
-// AssumeEmptyHosts replaces the assumptions of NewOffline with those of a first installation.
-func (o *Offline) AssumeEmptyHosts() {
-	o.Unknown = slices.Replace(o.Unknown, 0, 2, "There is no old inventory, so this is a first installation on empty Debian hosts.",
+// AssumeEmptyHosts replaces the assumptions of NewOffline with those of an inventory's first
+// installation. Text then prints an overview.
+func (o *Offline) AssumeEmptyHosts(file string) {
+	o.emptyHosts = true
+	o.Unknown = slices.Replace(o.Unknown, 0, 2, "This is the first installation of "+file+", on empty Debian hosts.",
 		"Not known: the results of the preflight checks, secrets, and digests that begin with zeros.")
 }
 

@@ -63,7 +63,7 @@ func Text(w io.Writer, doc Document, o Options) error {
 	t.workloads()
 	t.health()
 	t.rollouts()
-	preview := doc.Offline != nil && o.Brief && !o.Verbose
+	preview := doc.Offline != nil && doc.Offline.emptyHosts && !o.Verbose
 	if !preview {
 		t.overview(sections)
 	}

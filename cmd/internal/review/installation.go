@@ -1,6 +1,7 @@
 package review
 
 import (
+	"bytes"
 	"context"
 	"io/fs"
 	"os"
@@ -17,7 +18,7 @@ func (result *Result) install(ctx context.Context, r Request) error {
 		return err
 	}
 	result.describeGaps(r, &side{checkout: &checkout{secrets: next.secrets}}, next)
-	result.Offline.AssumeEmptyHosts()
+	result.Offline.AssumeEmptyHosts(r.New)
 	keys := plan.NoOfflineKeys(r.Now)
 	revision, _, diags := next.compile(keys, nil)
 	if !result.add(nil, diags) {
@@ -26,24 +27,30 @@ func (result *Result) install(ctx context.Context, r Request) error {
 	return nil
 }
 
-var inventoryBlock = regexp.MustCompile(`(?m)^\s*(cluster|host)\s+["\w]`)
+var (
+	inventoryBlock = regexp.MustCompile(`(?m)^\s*(cluster|host)\s+["\w]`)
+	clusterName    = regexp.MustCompile(`(?m)^\s*cluster\s+"?([\w.-]+)`)
+)
 
-// removedInventory returns an inventory of the old checkout that this one lacks, or "". If a moved
-// inventory counted as a new cluster, the review would hide what happens to the running one.
-func (c *checkout) removedInventory(old string) (removed string) {
-	files := os.DirFS(old)
+// predecessor returns an inventory of the old checkout that this one lacks, or that has the cluster name
+// of a file. If a moved inventory counted as a new cluster, the review would hide what happens to the
+// running one.
+func (c *checkout) predecessor(old, file string) (found string) {
+	content, _ := c.read(file) // load reports the error
+	cluster, files := clusterName.FindSubmatch(content), os.DirFS(old)
 	_ = fs.WalkDir(files, ".", func(name string, entry fs.DirEntry, err error) error { // extract has just written these files
 		if err != nil || !entry.Type().IsRegular() || filepath.Ext(name) != ".hcl" {
 			return err
 		}
-		if _, err := c.resolve(filepath.Join(c.root, name)); err == nil {
-			return nil
-		}
-		content, err := fs.ReadFile(files, name)
-		if inventoryBlock.Match(content) && (removed == "" || len(name) < len(removed)) { // not its lock file or NAME.d
-			removed = name
+		before, err := fs.ReadFile(files, name)
+		after, _ := c.read(filepath.Join(c.root, name))
+		other := clusterName.FindSubmatch(before)
+		sameName := cluster != nil && other != nil && bytes.Equal(cluster[1], other[1])
+		removed := inventoryBlock.Match(before) && !inventoryBlock.Match(after)
+		if (sameName || removed) && (found == "" || len(name) < len(found)) { // not its lock file or NAME.d
+			found = name
 		}
 		return err
 	})
-	return removed
+	return found
 }

@@ -130,9 +130,9 @@ func (r *Request) locate(ctx context.Context, dir string) error {
 	if named {
 		return exit.Usage("check the path, which starts at the top of the repository", "kinstall diff: the revision %s has no file %s", revision, name)
 	}
-	if moved := c.removedInventory(dir); moved != "" {
+	if moved := c.predecessor(dir, r.New); moved != "" {
 		return exit.Usage(fmt.Sprintf("if the inventory was moved, use %s:%s as OLD. For a new cluster, use %s", revision, moved, os.DevNull),
-			"kinstall diff: the revision %s has no file %s, and this change removes %s", revision, name, moved)
+			"kinstall diff: the revision %s has no file %s, but its %s may describe the same cluster", revision, name, moved)
 	}
 	r.Old = ""
 	return nil

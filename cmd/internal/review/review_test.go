@@ -104,10 +104,12 @@ for name in a b; do object Pod p "spec: {containers: [{name: $name, image: i}]}"
 		"an ignored secret":        {keyFile, "head -c 32 /dev/urandom | base64 >key", "No changes."},
 		"a secret variable":        {`add 'variable "v" { sensitive = true }'`, "", "No changes."},
 		"a first pull request":     {"mv inventory.hcl ..; touch README", "mv ../inventory.hcl .", "first installation"},
-		"its chart":                {"mv inventory.hcl ..; touch README", "mv ../inventory.hcl .; " + random, "+ release default/c"},
+		"its chart":                {"mv inventory.hcl ..; touch README", "mv ../inventory.hcl .; " + random, "Helm releases: default/c"},
 		"its remote chart":         {"mv inventory.hcl ..; touch README", "mv ../inventory.hcl .; " + remote, "need a download: r"},
-		"a second cluster":         {"mv inventory.hcl other.hcl", "cp other.hcl inventory.hcl", "first installation"},
-		"a moved inventory":        {"mv inventory.hcl other.hcl", "mv other.hcl inventory.hcl", "this change removes other.hcl"},
+		"a second cluster":         {"mv inventory.hcl other.hcl", "sed s/prod/test/ other.hcl >inventory.hcl", "first installation"},
+		"a copied inventory":       {"mv inventory.hcl other.hcl", "cp other.hcl inventory.hcl", "other.hcl may describe"},
+		"all hosts replaced":       {"", "sed -i 's/cp/other/; s/0.0.1/0.0.2/' inventory.hcl", "# host other"},
+		"a moved inventory":        {"mv inventory.hcl other.hcl", "sed s/prod/test/ other.hcl >inventory.hcl; rm other.hcl", "other.hcl may describe"},
 		"a file called HEAD":       {"", "sed -i s/1.36.3/1.36.4/ inventory.hcl; cp inventory.hcl HEAD", "Upgrade of"},
 	} {
 		t.Run(name, func(t *testing.T) {
