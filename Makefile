@@ -217,8 +217,14 @@ test-conformance: needs-test-conformance build ## run the Kubernetes conformance
 	$(E2E) -run '^TestConformance$$' ./e2e
 
 # Runs the TARGETS with a record, and prints its summary. After a success, the next run starts over.
-RESUMABLE = $(MAKE) --keep-going RECORD=bin/$@.jsonl $(TARGETS); made=$$?; \
-	$(REPORT) -record bin/$@.jsonl && [ $$made = 0 ] && mv bin/$@.jsonl bin/$@.passed.jsonl
+define RESUMABLE
+exec $(MAKE) --keep-going RECORD=bin/$@.jsonl $(TARGETS) summary
+mv bin/$@.jsonl bin/$@.passed.jsonl
+endef
+
+.PHONY: summary
+summary:
+	@$(REPORT)
 
 .PHONY: test-all
 test-all: TARGETS = test $(addprefix test-,networks changes access operations addons recipes earlier packages distributions states availability sick examples import faults)

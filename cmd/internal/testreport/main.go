@@ -71,7 +71,7 @@ func (o options) test(r *record, args []string, out io.Writer) error {
 		return nil
 	}
 	// -skip can't tell two packages' tests of the same name apart, and can be given only once.
-	if len(passed) > 0 && len(packages) == 1 && !strings.HasSuffix(command, "...") && !slices.Contains(args, "-skip") {
+	if len(passed) > 0 && !r.failedOutsideTests(command) && len(packages) == 1 && !strings.HasSuffix(command, "...") && !slices.Contains(args, "-skip") {
 		args = append([]string{"-skip", "^(" + strings.Join(passed, "|") + ")$"}, args...)
 	}
 	test, started := exec.Command("go", append([]string{"test", "-json"}, args...)...), time.Now()
@@ -88,7 +88,7 @@ func (o options) test(r *record, args []string, out io.Writer) error {
 		one.Command, one.Commit = command, o.commit
 		unsaved = cmp.Or(unsaved, r.add(one))
 	}
-	skipped, err := report(events, out, o.verbose, save)
+	skipped, err := o.report(events, out, save)
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func (o options) test(r *record, args []string, out io.Writer) error {
 
 // report prints the events, and saves the results of top-level tests. It returns the output of each test
 // that must not be skipped.
-func report(events io.Reader, out io.Writer, verbose bool, save func(result)) (skipped []string, err error) {
+func (o options) report(events io.Reader, out io.Writer, save func(result)) (skipped []string, err error) {
 	incomplete := map[subject]bool{}          // it or a subtest must not be skipped
 	running := map[string]map[string]string{} // the output so far, by package and test
 	lines := bufio.NewScanner(events)
@@ -127,7 +127,7 @@ func report(events io.Reader, out io.Writer, verbose bool, save func(result)) (s
 			running[e.Package] = map[string]string{}
 		}
 		tests := running[e.Package]
-		if verbose || e.Test == "" && e.Output != "PASS\n" {
+		if o.verbose || e.Test == "" && e.Output != "PASS\n" {
 			fmt.Fprint(out, e.Output)
 		}
 		top, _, _ := strings.Cut(e.Test, "/")
@@ -135,7 +135,7 @@ func report(events io.Reader, out io.Writer, verbose bool, save func(result)) (s
 		switch {
 		case e.Test == "" && e.Action == "fail": // after a panic or a timeout, tests end without an event
 			for name, output := range tests {
-				if !verbose {
+				if !o.verbose {
 					fmt.Fprint(out, output)
 				}
 				if !strings.Contains(name, "/") {
@@ -143,9 +143,9 @@ func report(events io.Reader, out io.Writer, verbose bool, save func(result)) (s
 				}
 			}
 		case e.Test == "":
-		case e.Action == "fail" && !verbose:
+		case e.Action == "fail" && !o.verbose:
 			fmt.Fprint(out, tests[e.Test])
-		case e.Action == "skip" && !acceptedSkips.MatchString(tests[e.Test]):
+		case e.Action == "skip" && !o.accepts(tests[e.Test]):
 			skipped, incomplete[test] = append(skipped, e.Package+"\n"+tests[e.Test]), true
 		default:
 			tests[e.Test] += e.Output
@@ -162,4 +162,9 @@ func report(events io.Reader, out io.Writer, verbose bool, save func(result)) (s
 		}
 	}
 	return skipped, lines.Err()
+}
+
+// accepts reports whether a test may be skipped with this output.
+func (o options) accepts(output string) bool {
+	return acceptedSkips.MatchString(output) && !strings.Contains(output, "part of make "+o.target+"\n")
 }

@@ -24,7 +24,7 @@ func TestDies(t *testing.T)   { t.Log("last words"); os.Exit(3) }
 	events, _ := exec.CommandContext(t.Context(), "go", "test", "-json", file).Output() // fails on purpose
 	var out strings.Builder
 	var saved []string
-	skipped, err := report(bytes.NewReader(events), &out, false, func(r result) { saved = append(saved, r.Test+" "+r.Result) })
+	skipped, err := options{}.report(bytes.NewReader(events), &out, func(r result) { saved = append(saved, r.Test+" "+r.Result) })
 	if got := strings.Join(saved, ", "); got != "TestQuiet pass, TestTool skip, TestBroken fail, TestDies fail" {
 		t.Errorf("saved: %s", got)
 	}
@@ -53,8 +53,8 @@ func TestLast(t *testing.T)     {}
 		commit, want string
 		fails        bool
 	}{
-		{"one", "FAIL: long ./sample_test.go TestOnceMore (0s, at one)", true},
-		{"two", "passed only on a later try: long ./sample_test.go TestOnceMore", false},
+		{"one", "FAIL: long TestOnceMore in command-line-arguments (0s, at one)", true},
+		{"two", "passed only on a later try: long TestOnceMore in command-line-arguments", false},
 		{"three", "3 tests have passed, at one, two.", false},
 	} {
 		var out strings.Builder
@@ -68,5 +68,28 @@ func TestLast(t *testing.T)     {}
 	}
 	if (options{}).run(args, &strings.Builder{}) == nil {
 		t.Error("without a record, a failed test is no error")
+	}
+}
+
+func TestResumeRepeatsUnfinishedWork(t *testing.T) {
+	for name, source := range map[string]string{
+		"a failure after the tests": `var ran bool
+func TestA(*testing.T) { ran = true }
+func TestMain(m *testing.M) { if m.Run(); ran { panic("late") } }`,
+		"a skipped test of the target": `func TestA(*testing.T) {}
+func TestB(t *testing.T) { t.Skip("part of make long") }`,
+	} {
+		t.Chdir(t.TempDir())
+		t.Setenv("KINSTALL_TESTS", "long")
+		if err := os.WriteFile("sample_test.go", []byte("package sample\nimport \"testing\"\n"+source), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		var out strings.Builder
+		o := options{record: "record", target: "long"}
+		for range 2 {
+			if err := o.run([]string{"./sample_test.go"}, &out); err != nil || o.run(nil, &out) == nil {
+				t.Errorf("%s: error %v, or a success:\n%s", name, err, &out)
+			}
+		}
 	}
 }

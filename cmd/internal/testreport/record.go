@@ -79,6 +79,13 @@ func (r *record) passed(command string) (tests []string) {
 	return tests
 }
 
+// failedOutsideTests reports whether a command has failed although none of its tests did. It could pass
+// merely because its tests are left out.
+func (r *record) failedOutsideTests(command string) bool {
+	failed := slices.DeleteFunc(r.latest(), func(one result) bool { return one.Command != command || one.Result != "fail" })
+	return len(failed) == 1 && failed[0].Test == ""
+}
+
 // summarize prints what needs attention, and reports whether all commands have passed.
 func (r *record) summarize(out io.Writer) (ok bool) {
 	failed := map[subject]bool{}
@@ -105,7 +112,11 @@ func (r *record) summarize(out io.Writer) (ok bool) {
 			}
 			verdict = "passed only on a later try"
 		}
-		fmt.Fprintf(out, "%s: %s (%s, at %s)\n", verdict, strings.TrimSpace(one.Command+" "+one.Test), time.Duration(one.Seconds)*time.Second, one.Commit)
+		name, _, _ := strings.Cut(one.Command, " ")
+		if one.Test != "" {
+			name += " " + one.Test + " in " + one.Package
+		}
+		fmt.Fprintf(out, "%s: %s (%s, at %s)\n", verdict, name, time.Duration(one.Seconds)*time.Second, one.Commit)
 	}
 	fmt.Fprintf(out, "%d tests have passed, at %s.\n", passed, strings.Join(commits, ", "))
 	return open == 0 && passed > 0
