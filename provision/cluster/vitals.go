@@ -45,6 +45,32 @@ func (i Instance) Serves(ctx context.Context) error {
 	return &fact.NotReadyError{Server: i.Name, Err: err}
 }
 
+// FirstServing returns the name of the first API server that serves a read, or "" if none does. Each one
+// has a head start before the next, which ends if it fails, so a healthy cluster gets only one check.
+func FirstServing(ctx context.Context, servers []Instance, headStart time.Duration) string {
+	var checks panics.Group
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	serving := make(chan string, len(servers))
+	for _, server := range servers {
+		next, start := context.WithTimeout(ctx, headStart)
+		checks.Go(func() error {
+			defer start()
+			if server.Serves(ctx) == nil {
+				serving <- server.Name
+				cancel()
+			}
+			return nil
+		})
+		if <-next.Done(); ctx.Err() != nil {
+			break
+		}
+	}
+	_ = checks.Wait()
+	close(serving)
+	return <-serving
+}
+
 // probedKubelets limits SilentKubelets to what the client's rate limit allows at once.
 const probedKubelets = 200
 

@@ -50,3 +50,28 @@ func TestVitalsIgnoreOneStall(t *testing.T) {
 		}
 	}
 }
+
+func TestFirstServing(t *testing.T) {
+	ca := newTestCA(t)
+	for names, want := range map[string]string{"a b": "a", "unready b": "b", "hanging unready c": "c", "unready unready": ""} {
+		var servers []Instance
+		headStart := time.Hour
+		for name := range strings.FieldsSeq(names) {
+			server := serve(t, ca, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				switch name {
+				case "hanging":
+					<-r.Context().Done()
+				case "unready":
+					w.WriteHeader(http.StatusInternalServerError)
+				}
+			}), "127.0.0.1")
+			if server.Name = name; name == "hanging" {
+				headStart = time.Millisecond
+			}
+			servers = append(servers, Instance{Server: server, TLS: ca.clientTLS(t)})
+		}
+		if got := FirstServing(testContext(t), servers, headStart); got != want {
+			t.Errorf("%s: got %q, want %q", names, got, want)
+		}
+	}
+}

@@ -87,6 +87,8 @@ type Fleet struct {
 
 	mu      sync.Mutex
 	release func() // releases the locks; nil if none were taken
+
+	preferredAPI atomic.Value // the name of a host; see preferServingAPI
 }
 
 // Machine is one host, with its connection and its state.

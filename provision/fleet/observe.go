@@ -61,6 +61,9 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 			return observed, ctx.Err()
 		}
 	}
+	if !f.Options.Triage {
+		f.preferServingAPI(ctx, f.apiServers(observed))
+	}
 	observed.Cluster, observed.ClusterErr = f.observeCluster(ctx, p, observed, p.DepartureQueries(leaving))
 	observed.ClusterErr = errors.Join(observed.ClusterErr, f.observeAddons(ctx, p, observed))
 	f.observeHistory(ctx, observed.Cluster, observed)

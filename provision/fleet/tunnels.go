@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"time"
 
@@ -35,12 +36,35 @@ func (f *Fleet) Kubernetes(ctx context.Context, masters []string) (*cluster.Clie
 		if _, err := f.Connect(ctx, name); err != nil {
 			continue // try another control-plane node
 		}
-		servers = append(servers, f.APIServer(name))
+		at := len(servers)
+		if f.preferredAPI.Load() == name {
+			at = 0
+		}
+		servers = slices.Insert(servers, at, f.APIServer(name))
 	}
 	if len(servers) == 0 {
 		return nil, cluster.ErrNoAPI
 	}
 	return cluster.New(cluster.Config{Servers: servers, TLS: config, TimeoutFactor: f.timeoutFactor()})
+}
+
+// preferServingAPI makes later clients start with an API server that works. One without etcd still
+// accepts connections, and each request to it would wait for its timeout.
+func (f *Fleet) preferServingAPI(ctx context.Context, hosts []string) {
+	if len(hosts) < 2 || !f.Authorities.Exists(plan.AuthorityKubernetes) {
+		return
+	}
+	config, err := f.ClientTLS(plan.AuthorityKubernetes)
+	if err != nil {
+		return // the first client reports it
+	}
+	var servers []cluster.Instance
+	for _, host := range hosts {
+		servers = append(servers, cluster.Instance{Server: f.APIServer(host), TLS: config})
+	}
+	ctx, cancel := f.WithTimeout(ctx, serverTimeout)
+	defer cancel()
+	f.preferredAPI.Store(cluster.FirstServing(ctx, servers, time.Second))
 }
 
 // APIServer returns the API server on one control-plane node, tunneled through that host.
