@@ -32,7 +32,7 @@ func NewOffline(changedSecrets, changedAddons []string) *Offline {
 func (o *Offline) AssumeEmptyHosts(file string) {
 	o.emptyHosts = true
 	o.Unknown = slices.Replace(o.Unknown, 0, 2, "This is the first installation of "+file+", on empty Debian hosts.",
-		"Not known: the results of the preflight checks, secrets, and digests that begin with zeros.")
+		"Not known: the results of the preflight checks, secrets, and the digests of downloads.")
 }
 
 // Add appends a sentence about some names, if there are any.

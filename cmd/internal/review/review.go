@@ -83,7 +83,7 @@ func (result *Result) rename(names *strings.Replacer) {
 // locate makes the variables files relative to their checkout, and extracts a revision into dir.
 func (r *Request) locate(ctx context.Context, dir string) error {
 	if _, err := os.Lstat(r.New); err != nil {
-		return exit.Usage("NEW must be a file; only OLD can be a git revision", "kinstall diff: %s does not exist", r.New)
+		return exit.Usage("check the path, or write an inventory with `kinstall init`. Only OLD can be a git revision", "kinstall diff: %s does not exist", r.New)
 	}
 	c, err := checkoutOf(r.New)
 	if err != nil {
