@@ -81,6 +81,7 @@ func TestSickNode(t *testing.T) {
 			s.survives(t, c, host)
 		})
 	}
+	t.Run("repairs", s.repairs)
 	t.Run("slow-disk-leader", func(t *testing.T) { s.slowLeader(t, "wudang") })
 	t.Run("election", func(t *testing.T) {
 		s.keepsServers(t, sickCase{fault: "replaced", leader: true, stage: (*sickWorld).forceElection})

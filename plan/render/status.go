@@ -212,6 +212,11 @@ func (t *text) parts(doc status.Document) {
 	if doc.Changes > 0 {
 		changes = english.Count(doc.Changes, "change")
 	}
+	if slices.ContainsFunc(doc.Findings, func(f status.Finding) bool { return f.Code == "api-down" || f.Code == "api-unknown" }) {
+		changes = "unknown without the API" // each object would count as a change
+	} else if slices.ContainsFunc(doc.Hosts, func(h status.Host) bool { return h.Error != "" }) {
+		changes += " on the reachable hosts"
+	}
 	if doc.Problems > 0 {
 		changes += ", blocked by " + english.Count(doc.Problems, "problem")
 	}

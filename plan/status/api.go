@@ -155,6 +155,16 @@ func (j *judge) serverTrouble(host string) (trouble, bool) {
 	return j.blame(host, apiServer)
 }
 
+// reloadedProxies reports the API servers that use a process of the etcd proxy that runs no checks.
+func (j *judge) reloadedProxies() {
+	for _, host := range j.Plan.Hosts() {
+		if old, _ := j.Observed.Facts(host).Condition(health.OldProxiesQuery.Name); len(old) > 0 {
+			j.find(Warning, "etcd-proxy-reloaded", host, "its etcd proxy was reloaded, so its API server would keep using a failed member",
+				"unless an apply is unfinished, run `systemctl restart "+layout.EtcdProxyUnit+"` on the host. That fails the writes in progress")
+		}
+	}
+}
+
 // serverHint returns the advice for an API server that has failed its check.
 func (j *judge) serverHint(host string, err error) string {
 	proxy, _ := j.Observed.Facts(host).Unit(layout.EtcdProxyUnit)

@@ -101,6 +101,13 @@ func TestCauses(t *testing.T) {
 			w.vitals(2, fact.Vitals{APIErr: noEtcd})
 			w.put("master-2", fact.KindCondition, "hung-daemons", []string{"kinstall-etcd-proxy.service"})
 		}, "api-server-not-ready pod-network-skipped<0", "its etcd proxy hangs", false},
+		{"a reloaded etcd proxy", func(w *world) { w.put("master-2", fact.KindCondition, "old-etcd-proxies", []string{"7"}) },
+			"etcd-proxy-reloaded", "warning: master-2: its etcd proxy was reloaded", false},
+		{"two frozen members", func(w *world) {
+			w.vitals(1, fact.Vitals{EtcdSilent: true}, "frozen")
+			w.vitals(2, fact.Vitals{EtcdSilent: true}, "frozen")
+			w.members.Quorum, w.members.Leader = false, 0
+		}, "etcd-no-quorum etcd-member-down", "these members. master-1: a signal has stopped", false},
 		{"a node has been off for long", func(w *world) { w.vitals(2, fact.Vitals{Unreachable: true, KubeletSilent: true, NotReady: true}) },
 			"host-unreachable", "can't reach it either", false},
 		{"an election has ended", func(w *world) { w.observed.Vitals["master-2"] = fact.Vitals{EtcdLeaderless: true} }, "", "healthy: ", false},

@@ -77,6 +77,8 @@ func (j *judge) etcd() {
 			} else if t.text == noLeader {
 				t.hint = "" // the finding about the quorum has the advice
 			}
+		} else if unit, _ := j.Observed.Facts(m.Name).Unit(etcdUnit); t.hint == "" && found.Quorum && !unit.Running() && unit.ActiveState != "activating" && len(j.EtcdDataProblems()) == 0 {
+			t.hint = "once the machine is healthy, `kinstall apply " + j.file + "` starts it, or says why it can't"
 		}
 		j.find(Error, "etcd-member-down", m.Name, because("its etcd member is down", t.text), t.hint)
 	}
@@ -135,15 +137,20 @@ func (j *judge) missingMembers(found fact.EtcdMembers) string {
 
 // noQuorumHint advises a restore only for lost or reverted machines. Other members need none.
 func (j *judge) noQuorumHint(found fact.EtcdMembers) string {
-	var running []string
+	var running, stuck []string
 	for _, m := range found.Members {
 		if unit, _ := j.Observed.Facts(m.Name).Unit(etcdUnit); !m.Learner && (unit.Running() || unit.Starting()) && unit.Trouble() == "" {
 			running = append(running, m.Name)
+		}
+		if t := j.memberTrouble(m.Name); t.text != "" && t.text != noLeader && t.text != noReads {
+			stuck = append(stuck, m.Name+": "+t.text)
 		}
 	}
 	switch {
 	case slices.ContainsFunc(j.EtcdDataProblems(), func(p plan.Problem) bool { return p.Code == reverted.CodeMajority }):
 		return "follow the hint for " + reverted.CodeMajority
+	case 2*len(running) > len(found.Members) && len(stuck) > 0:
+		return "do not restore, but follow the hints for these members. " + strings.Join(stuck, "; ")
 	case 2*len(running) > len(found.Members):
 		return "enough members run (" + strings.Join(running, ", ") + "), so do not restore: `journalctl -u etcd` shows why they elect no leader. They must reach each other on port 2380"
 	case !slices.ContainsFunc(found.Members, func(m fact.EtcdMember) bool { _, reached := j.Observed.Learnt(m.Name); return !reached }):

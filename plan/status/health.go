@@ -9,6 +9,7 @@ import (
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/health"
+	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -16,6 +17,9 @@ import (
 // health adds the plan's health findings, and reports an API that could not be queried.
 func (j *judge) health() {
 	for _, f := range j.Health {
+		if f.Code == "daemon-hangs" && strings.HasPrefix(f.Summary, layout.EtcdProxyUnit) && j.Observed.Vitals[f.Host].APIErr != nil {
+			continue // the finding about the API server has it
+		}
 		severity := Error
 		if f.Unknown {
 			severity = Unknown

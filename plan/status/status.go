@@ -148,6 +148,7 @@ func New(d *plan.Delta, failed map[resource.Check]error) Document {
 		}
 		j.backups()
 		j.api()
+		j.reloadedProxies()
 		j.health()
 		j.silentKubelets()
 		j.nodes()

@@ -25,7 +25,7 @@ func (j *judge) memberTrouble(host string) trouble {
 	case vitals.EtcdSilent && process.Syncing:
 		return trouble{"it waits for its disk (fdatasync)", "check the disk of " + j.inventory.Etcd.DataDir + " with `dmesg` and `iostat -x 1`"}
 	case vitals.EtcdSilent:
-		return trouble{noReads, "`journalctl -u etcd` shows its log. A defragmentation has the same effect until it ends"}
+		return trouble{noReads, "`journalctl -u etcd` shows its log. A defragmentation, or a firewall on port 2379, has the same effect"}
 	case vitals.EtcdLeaderless:
 		return trouble{noLeader, "check that it and the other members reach each other on port 2380. `journalctl -u etcd` shows its log"}
 	}
@@ -46,7 +46,7 @@ func (j *judge) withFirstAid(host, hint string) string {
 		}
 	}
 	if found.Quorum && 2*others > voters {
-		hint = "if requests to the API fail, first run `systemctl stop etcd` on " + host + ": the other members keep the quorum. Next: " + hint
+		hint = "if requests to the API fail, first run `systemctl stop etcd` on " + host + ": the other members keep the quorum. If it hangs, also run `systemctl kill -s KILL etcd`. Next: " + hint
 	}
 	if voters > 1 && host == j.Observed.SlowLeader() {
 		hint = "it is etcd's leader, and a slow leader slows down all members and API servers; " + hint

@@ -27,6 +27,11 @@ func hungDaemonsQuery(inv *inventory.Inventory) fact.Query {
 	return fact.Query{Kind: fact.KindCondition, Name: HungDaemonsQuery, Script: hungDaemonsScript, Args: args}
 }
 
+// OldProxiesQuery prints a line for each process of the etcd proxy that is from before a reload. Such a
+// process runs until its connections end.
+var OldProxiesQuery = fact.Query{Kind: fact.KindCondition, Name: "old-etcd-proxies",
+	Script: `read -r pid </run/kinstall-etcd-proxy/haproxy.pid && pgrep -P "$pid" -x haproxy | sed 1d`}
+
 // daemons restarts each kubelet, kube-proxy and etcd proxy that runs, but does not work.
 func (j *judge) daemons() {
 	for _, host := range j.Plan.HostNames {

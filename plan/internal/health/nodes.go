@@ -41,6 +41,9 @@ func NodeQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 		return nil
 	}
 	queries := []fact.Query{{Kind: fact.KindCondition, Name: PodViewToolsQuery, Script: missingToolsScript}, hungDaemonsQuery(inv)}
+	if component.OnEtcdProxy(inv, h) {
+		queries = append(queries, OldProxiesQuery)
+	}
 	if component.RuntimeOf(inv).ChecksLayers {
 		queries = append(queries, fact.Query{Kind: fact.KindCondition, Name: LayersQuery, Script: missingLayersScript})
 	}

@@ -1,0 +1,31 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// repairs follows the hints of status on the first control-plane node, which kinstall would use first.
+func (s *sickWorld) repairs(t *testing.T) {
+	host := s.servers[0]
+	s.awaitNormal(t)
+	s.ssh(t, host, "systemctl reload kinstall-etcd-proxy")
+	s.reports(t, "its etcd proxy was reloaded")
+
+	s.ssh(t, host, "systemctl stop kinstall-etcd-proxy")
+	if r := s.apply(t); strings.Contains(r.stdout, "cannot query the API") || strings.Contains(r.stdout, "known after apply") {
+		t.Errorf("apply has used the API server that has no etcd: %s", r)
+	}
+	s.awaitNormal(t)
+
+	// A member that can't close its connections does not stop by itself.
+	const drop = " INPUT -p tcp --dport 2379 -j DROP"
+	s.ssh(t, host, "iptables -w -I"+drop)
+	s.reports(t, "systemctl stop etcd", "systemctl kill -s KILL etcd")
+	s.ssh(t, host, "timeout 5 systemctl stop etcd || systemctl kill -s KILL etcd; iptables -w -D"+drop)
+	s.reports(t, "starts it, or says why")
+	s.apply(t)
+	s.awaitNormal(t)
+	s.settles(t, 2*time.Minute, "after the repairs")
+}
