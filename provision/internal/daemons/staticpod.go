@@ -16,6 +16,9 @@ func (ap *Appliers) StaticPod(ctx context.Context, t *step.Task, p resource.Stat
 	if t.Change.Action == resource.Restart {
 		return fact.Record{}, t.Machine.Script(ctx, t.Label, service.RestartPodScript(p, t.Change.Evidence))
 	}
+	lock := ap.manifestLock(t.Step.Host)
+	lock.RLock()
+	defer lock.RUnlock()
 	digests, err := ap.InputDigests(t, p.Inputs)
 	if err != nil {
 		return fact.Record{}, err

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/kinstall/kinstall/plan/fact"
@@ -30,10 +31,25 @@ type Appliers struct {
 	AwaitKubeletStart func(ctx context.Context, kubelet resource.Process, report func(string)) error
 
 	bootstrapTokens bootstrapTokens
+	manifestLocks   sync.Map // by host
 }
 
 // Unit starts, restarts, reloads or enables a unit.
 func (ap *Appliers) Unit(ctx context.Context, t *step.Task, u resource.Unit) (fact.Record, error) {
+	if !ap.rollsControlPlaneKubelet(t, u) {
+		return ap.changeUnit(ctx, t, u)
+	}
+	lock := ap.manifestLock(t.Step.Host)
+	lock.Lock()
+	defer lock.Unlock()
+	record, err := ap.changeUnit(ctx, t, u)
+	if err != nil {
+		return record, err
+	}
+	return record, ap.AwaitKubeletStart(ctx, resource.Process{Host: t.Step.Host, Unit: u.Name}, t.Report)
+}
+
+func (ap *Appliers) changeUnit(ctx context.Context, t *step.Task, u resource.Unit) (fact.Record, error) {
 	digests, err := ap.InputDigests(t, u.Inputs)
 	if err != nil {
 		return fact.Record{}, err
