@@ -77,6 +77,7 @@ func (r Rehearsal) Scripts(ctx context.Context, item plan.Item) render.Scripts {
 	rehearsed, seen := fleet.NewRehearsed(r.delta.Plan.Inventory, cas, host)
 	e := &Executor{Fleet: rehearsed, Releases: noReleases{}, tokens: rehearsedTokens{cas}}
 	e.connect(r.delta)
+	e.parts.daemons.AwaitKubeletStart = func(context.Context, resource.Process, func(string)) error { return nil } // it would query the host
 	t := e.unconnectedTask(item)
 	t.Machine, t.Staged = rehearsed.Machines[host.Name], uploaded
 	unknown := t.placeholders()
