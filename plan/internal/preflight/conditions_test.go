@@ -98,7 +98,7 @@ func TestConditionsOfHosts(t *testing.T) {
 			"tmpfs 102400 94208 8192 92% /var/lib/kubelet", "/dev/mapper/a b 1000 900 100 90% /", "tmpfs 100 99 1 99% /var/lib/kubelet", "/dev/mapper/a b 100 1 99 1% /"}, want: []string{
 			"the file system /var/lib/kubelet, which contains /var/lib/kubelet, has 8 % of its space free; below 10 % the kubelet evicts pods: free up disk space or inodes, or set `evictionHard` in the kubelet's settings",
 			"the file system /, which contains /var/lib/containerd, has 10 % of its space free; below 15 % the kubelet evicts pods: free up disk space or inodes, or set `evictionHard` in the kubelet's settings"}},
-		{condition: "mounts", lines: []string{"/usr/local/bin rw,relatime /", "/opt/cni/bin rw /", "/var/lib/containerd rw,nosuid,noexec /var", "/var/lib/kubelet rw,noexec /var", "/var/lib/etcd ro /data"}, want: []string{
+		{condition: "mounts", lines: []string{"", "/usr/local/bin rw,relatime /", "/opt/cni/bin rw /", "/var/lib/containerd rw,nosuid,noexec /var", "/var/lib/kubelet rw,noexec /var", "/var/lib/etcd ro /data"}, want: []string{
 			"/var, which contains /var/lib/containerd, is mounted with noexec, so binaries and containers can't run from it: remount it and update /etc/fstab, or give /var/lib/containerd its own file system:\nmount -o remount,exec /var",
 			"/data, which contains /var/lib/etcd, is mounted read-only: remount it and update /etc/fstab, or give /var/lib/etcd its own file system:\nmount -o remount,rw /data"}},
 		{condition: "immutable", lines: []string{"/etc/passwd", "/etc/shadow"}, want: []string{

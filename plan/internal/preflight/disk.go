@@ -147,8 +147,8 @@ func judgeMounts(p *model.Index, host inventory.Host, lines []string, _ fact.Hos
 	places := dataPlaces(p.Inventory, host)
 	for _, line := range lines {
 		words := strings.Fields(line)
-		i := slices.IndexFunc(places, func(d dataPlace) bool { return d.path == words[0] })
-		if len(words) != 3 || i < 0 {
+		i := slices.IndexFunc(places, func(d dataPlace) bool { return len(words) == 3 && d.path == words[0] })
+		if i < 0 {
 			continue
 		}
 		options, mount := strings.Split(words[1], ","), words[2]
