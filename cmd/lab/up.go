@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/kinstall/kinstall/e2e/lab"
 )
@@ -40,6 +41,7 @@ The first run builds the release's root file system from Debian packages, which
 takes one to two minutes. The result is kept in your cache directory.`,
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "debian-mirror", EnvVars: []string{"KINSTALL_DEBIAN_MIRROR"}, Usage: "`URL` of the Debian mirror for the root file system (default: debootstrap's mirror)"},
+			&cli.BoolFlag{Name: "components", Usage: "also do the work of \"lab components\", at the same time"},
 			&cli.StringSliceFlag{Name: "release", Usage: "`RELEASE` for all machines, or HOST=RELEASE for one machine: bookworm, trixie, or a release listed above"},
 		},
 		Action: func(c *cli.Context) error {
@@ -61,7 +63,15 @@ takes one to two minutes. The result is kept in your cache directory.`,
 			if l.For, err = lab.OwnerOf(c.Args().First()); err != nil {
 				return err
 			}
-			return l.Up(c.Context, machines)
+			group, ctx := errgroup.WithContext(c.Context)
+			group.Go(func() error { return l.Up(ctx, machines) })
+			if c.Bool("components") {
+				group.Go(func() error {
+					_, err := newBuilder(c).Build(ctx)
+					return err
+				})
+			}
+			return group.Wait()
 		},
 	}
 }
