@@ -87,9 +87,9 @@ $(NFPM):
 	$(QUICK_GC); . .ci/go-toolchain && GOBIN=$(dir $@) go install github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM_VERSION)
 
 .PHONY: lab
-lab: build ## boot four lab machines and install a cluster on them
-	bin/lab up $(LAB_INVENTORY)
-	. .ci/go-toolchain && bin/lab components
+lab: needs-lab build ## boot four lab machines and install a cluster on them
+	@# The first boot mostly waits for downloads, so the components are compiled meanwhile.
+	. .ci/go-toolchain && bin/lab up -components $(LAB_INVENTORY)
 	bin/lab exec -- bin/kinstall apply -yes $(LAB_INVENTORY)
 	@bin/lab exec -- sh -c 'bin/kinstall kubeconfig -out "$$KINSTALL_VAR_lab/admin.conf" $(LAB_INVENTORY)'
 	@echo; bin/lab kubectl get nodes -o wide
@@ -107,21 +107,37 @@ lab-down: build ## remove the lab's machines, and keep the caches
 # Runs go test, and reports the tests that are skipped without an accepted reason.
 REPORT = $(GO) run ./cmd/internal/testreport $(if $(RECORD),-record $(RECORD) -target $@ -commit $(VERSION))
 TEST = $(REPORT) --
+# Tests often wait, so one more package runs than there are processors.
+PARALLEL := -p $$(($$(getconf _NPROCESSORS_ONLN) + 1))
 PROGRAMS := $(CURDIR)/bin/programs
 
+# The packages that test and lint check.
+PKG = $(if $(LINUX),./...,./plan/...)
+
 .PHONY: test
-test: needs-test build ## run unit and integration tests, and the main path of every command on lab machines (50 minutes)
+test: ## run the tests that need only Go; installs nothing (PKG=./plan selects one package)
+	@$(QUICK_GC) KINSTALL_TESTS= KINSTALL_E2E=; $(TEST) $(PARALLEL) $(PKG)
+
+.PHONY: test-lab
+test-lab: export KINSTALL_TESTS = lab
+test-lab: needs-test-lab build ## also run the slow tests, those that need root or other programs, and every command on lab machines (45 minutes)
 	@# If the components can't be built here, the tests that need them are skipped.
-	@# The tests of provision take longest and often wait, so they start first, and one more package runs in parallel.
+	@# The tests of provision take longest, so they start first.
 	if . .ci/go-toolchain && bin/lab components -programs '$(PROGRAMS)'; then \
 		export KINSTALL_ETCD='$(PROGRAMS)/etcd' KINSTALL_KUBE_APISERVER='$(PROGRAMS)/kube-apiserver' KINSTALL_COREDNS='$(PROGRAMS)/coredns'; \
 	fi; \
 	$(QUICK_GC) KINSTALL_TESTS=addons; \
-	$(TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 45m -skip '^TestAddonsWithHelm' ./provision $$(go list ./... | grep -v '/e2e$$')
+	$(TEST) $(PARALLEL) -timeout 45m -skip '^TestAddonsWithHelm' ./provision $$(go list ./... | grep -v '/e2e$$')
 	@# The end-to-end tests measure durations, so they run alone.
 	$(E2E) -timeout 60m ./e2e
 
-# Runs long tests. KINSTALL_TESTS enables those that "make test" skips; see partOf in e2e.
+.PHONY: test-race
+test-race: export CGO_ENABLED = 1
+test-race: PKG = ./provision/... ./cmd/...
+test-race: needs-test-race ## run the tests of "make test" for the executor and the command line with the race detector
+	$(QUICK_GC) KINSTALL_TESTS= KINSTALL_E2E=; $(TEST) -race -timeout 45m $(PKG)
+
+# Runs long tests. KINSTALL_TESTS enables those that "make test-lab" skips; see partOf in e2e.
 E2E = $(REPORT) -v -- -timeout 180m -count 1
 
 .PHONY: test-networks
@@ -227,7 +243,7 @@ summary:
 	@$(REPORT)
 
 .PHONY: test-all
-test-all: TARGETS = test $(addprefix test-,networks changes access operations addons recipes earlier packages distributions states availability sick examples import faults)
+test-all: TARGETS = $(addprefix test-,lab race networks changes access operations addons recipes earlier packages distributions states availability sick examples import faults)
 test-all: needs-test-all build ## run test-faults and the tests above, except test-conformance and those of test-release; continues an unfinished run (13 hours)
 	$(RESUMABLE)
 
@@ -237,15 +253,9 @@ test-release: needs-test-release build ## run test-vm and test-newcomer; continu
 	$(RESUMABLE)
 
 .PHONY: test-faults
+test-faults: export KINSTALL_TESTS = faults
 test-faults: needs-test-faults ## inject a kill, disconnect, power failure, full disk or lost lock between any two script commands, then apply again; updates docs/concepts/reliability.md (30 minutes)
 	export KINSTALL_FAULTS=all; $(E2E) -timeout 300m -parallel 8 -run '^(TestFaults|TestKilledWhileWritingBesideTheInventory|TestTwoAppliesAtOnce)$$' ./provision -update
-
-# The packages that test-short and lint check.
-PKG = $(if $(LINUX),./...,./plan/...)
-
-.PHONY: test-short
-test-short: needs-test-short lint ## run the linter and the quick tests that need no lab (PKG=./plan selects one package)
-	$(GO) test -short $(PKG)
 
 FUZZTIME ?= 60s
 # By default, Go minimizes each new input for up to a minute, and does not fuzz
@@ -271,7 +281,7 @@ SHELLCHECK := shellcheck --shell=sh --severity=warning --exclude=SC2154,SC1007,S
 lint: needs-lint $(GOLANGCI) ## run golangci-lint and shellcheck
 	$(QUICK_GC); . .ci/go-toolchain && $(GOLANGCI) run $(PKG)
 	@if ! command -v shellcheck >/dev/null; then echo "shellcheck is not installed, so the shell scripts were not checked"; \
-	else find cmd plan provision .ci/go-toolchain e2e/lab/install.sh ! -path 'provision/probe/sh/*' ! -name probe.sh \( -name '*.sh' -o -name go-toolchain \) -exec $(SHELLCHECK) {} + && \
+	else find cmd plan provision .ci/go-toolchain e2e/lab/install.sh e2e/pictures.sh ! -path 'provision/probe/sh/*' ! -name probe.sh \( -name '*.sh' -o -name go-toolchain \) -exec $(SHELLCHECK) {} + && \
 		cat provision/probe/probe.sh provision/probe/sh/*.sh | $(SHELLCHECK) -; fi
 
 $(GOLANGCI):
@@ -307,6 +317,10 @@ bench: needs-bench build ## measure a plan of 5,000 hosts, installation and fail
 	$(GO) test -run '^$$' -bench 'Plan|Analysis' ./plan ./plan/internal/component ./plan/internal/workload
 	$(E2E) -run '^TestBenchmark' ./provision/ssh
 	$(E2E) -run '^TestBenchmark' ./e2e
+
+.PHONY: pictures
+pictures: needs-pictures build ## install a cluster in a lab, and update the README's pictures
+	. .ci/go-toolchain && e2e/pictures.sh
 
 .PHONY: minor
 minor: ## prepare a new minor version: make minor KUBERNETES=1.38.0 ETCD=3.7.5

@@ -46,9 +46,7 @@ func TestAvailabilityStarter(t *testing.T) {
 // the settings that the lab needs.
 func starterWorld(t *testing.T) *world {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("end-to-end tests are left out with -short")
-	}
+	needLab(t)
 	shared, err := prepared()
 	if err != nil {
 		t.Fatal(err)

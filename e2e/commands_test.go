@@ -16,7 +16,7 @@ import (
 
 // TestCommands runs the main path of the commands that operate a cluster, on one control-plane node
 // and one worker with an application. The longer targets test their failures and high availability.
-// Other tests of `make test` cover the remaining commands: TestTeam recovers, and TestImportAndGrow imports.
+// Other tests of `make test-lab` cover the remaining commands: TestTeam recovers, and TestImportAndGrow imports.
 func TestCommands(t *testing.T) {
 	w := newRecoveryWorld(t, "e2e-commands", "single")
 	w.edit(t, `host "taishan"`, songshan+`host "taishan"`)

@@ -37,11 +37,11 @@ func TestNewcomer(t *testing.T) {
 			n.do(t, "sudo iptables -P FORWARD DROP; sudo modprobe -a nf_conntrack bridge")
 			before = n.state(t)
 		}},
-		{"without root, make test first reports what is missing", func(t *testing.T) {
-			said := n.do(t, "! make test 2>&1")
+		{"without root, make test-lab first reports what is missing", func(t *testing.T) {
+			said := n.do(t, "! make test-lab 2>&1")
 			for _, want := range []string{"without root, the tests that boot lab machines can't run", "(package systemd-container)", "(package chromium)", "Go 1.21 or later is not installed"} {
 				if !strings.Contains(said, want) {
-					t.Errorf("make test does not say %q:\n%s", want, said)
+					t.Errorf("make test-lab does not say %q:\n%s", want, said)
 				}
 			}
 		}},

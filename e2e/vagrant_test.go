@@ -140,9 +140,7 @@ func vagrantEnv(t *testing.T) []string {
 // it fails instead.
 func needPackages(t *testing.T, packages ...string) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("left out with -short")
-	}
+	needLab(t)
 	status, _ := exec.Command("dpkg-query", append([]string{"--show", "--showformat=${db:Status-Abbrev}"}, packages...)...).Output()
 	if bytes.Count(status, []byte("ii")) == len(packages) {
 		return

@@ -92,9 +92,7 @@ func buildPrevious(t *testing.T) {
 
 func buildVersions(t *testing.T, v components.Versions) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("end-to-end tests are left out with -short")
-	}
+	needLab(t)
 	cache, err := components.DefaultCacheDir()
 	if err != nil {
 		t.Fatal(err)
@@ -178,9 +176,7 @@ func newMixedWorld(t *testing.T, name string, releases map[string]string, parts 
 // newEmptyWorld is like newWorld, but boots no machine.
 func newEmptyWorld(t *testing.T, name string, parts ...string) *world {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("end-to-end tests are left out with -short")
-	}
+	needLab(t)
 	// Each test and checkout has its own lab, so that it never removes the machines of `make lab`
 	// or of another test run.
 	l, err := lab.Open(lab.NameFor(name, "."))
@@ -508,5 +504,13 @@ func tell(t *testing.T, story []chapter) {
 		if !t.Run(c.name, c.test) {
 			return
 		}
+	}
+}
+
+// needLab leaves a test to the lab level, because it is slow, or needs root or other programs.
+func needLab(t *testing.T) {
+	t.Helper()
+	if os.Getenv("KINSTALL_TESTS") == "" && os.Getenv("KINSTALL_E2E") != "required" {
+		t.Skip("part of make test-lab")
 	}
 }

@@ -94,8 +94,8 @@ func TestVersions(t *testing.T) {
 
 // TestMakePackages builds kinstall for this machine, and runs it from its archive.
 func TestMakePackages(t *testing.T) {
-	if testing.Short() {
-		t.Skip("builds kinstall")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	dist := filepath.Join(t.TempDir(), "dist")
 	run(t, "make", "-C", "..", "packages", "VERSION=v1.2.3", "DIST="+dist, "PLATFORMS="+runtime.GOOS+"/"+runtime.GOARCH)
@@ -110,6 +110,9 @@ func TestMakePackages(t *testing.T) {
 // pack returns the linux/amd64 packages of a program, by file name.
 func pack(t *testing.T, program, version string) map[string]string {
 	t.Helper()
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	dir := t.TempDir()
 	cmd := exec.Command("./package", program, program, "linux/amd64", version, dir)
 	cmd.Env = append(os.Environ(), "SOURCE_DATE_EPOCH="+strconv.Itoa(commitTime), "NFPM="+nfpm(t))

@@ -1,6 +1,7 @@
 package plan_test
 
 import (
+	"os"
 	"runtime"
 	"testing"
 
@@ -12,8 +13,8 @@ import (
 // The memory that Compile allocates per host stays about the same as the cluster grows. Quadratic
 // work would fail this test.
 func TestCompileGrowsLinearly(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	for _, network := range largeNetworks {
 		t.Run(network.name, func(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -62,8 +63,8 @@ func TestInputsArePartOfThePlan(t *testing.T) {
 
 // The order of host blocks affects the order of steps but not their content.
 func TestCompileIsDeterministic(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	random := rand.New(rand.NewPCG(1, 2))
 	for name, inv := range plantest.Variants(t) {

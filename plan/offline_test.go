@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +17,9 @@ import (
 )
 
 func TestOfflineWithoutChange(t *testing.T) {
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	inventories := plantest.Variants(t)
 	for _, name := range plantest.Cases(t) {
 		inventories[name] = plantest.Load(t, name)
@@ -77,6 +81,9 @@ host "worker" {
 // TestOfflineMatchesSimulation compares the derived state with that of simulated hosts on which an
 // installation has run: for each setting alone, and for seeded combinations.
 func TestOfflineMatchesSimulation(t *testing.T) {
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	outline := func(d *plan.Delta) (lines []string) {
 		doc := render.NewDocument(d)
 		for _, c := range doc.Changes {
@@ -127,6 +134,9 @@ func TestOfflineMatchesSimulation(t *testing.T) {
 }
 
 func TestPlanLengthIsIndependentOfHosts(t *testing.T) {
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	for _, name := range []string{"PODS", "ZONE", "VERSION", "PROXY"} {
 		for _, format := range []string{"text", "markdown"} {
 			printed := func(workers string) string {

@@ -43,6 +43,9 @@ func (m *team) mustRun(d *workstation, ca string) {
 // TestRevertedHosts reverts hosts to a snapshot from before a change. The plan must name exactly
 // those hosts, and one apply must bring them forward without using a retired key.
 func TestRevertedHosts(t *testing.T) {
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	firstKey := t.TempDir()
 	for _, c := range []struct {
 		masters int

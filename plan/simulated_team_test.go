@@ -33,8 +33,8 @@ import (
 // After a command succeeds, all data must be readable and no retired key may be in use. At all
 // times, it must be possible to recover the keys that the hosts use.
 func TestSimulatedTeam(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	plantest.Seeded(t)
 	plantest.UnlessSaid(t, "rapid.checks", "15")
@@ -64,7 +64,7 @@ func TestSimulatedTeam(t *testing.T) {
 	})
 	t.Log(outcomes)
 	for _, outcome := range []string{"apply succeeded", "apply refused", "apply killed", "rotate succeeded", "rotate refused", "rotate killed", "restore succeeded", "restore refused", "key retired"} {
-		if outcomes[outcome] == 0 && !t.Failed() && !testing.Short() { // -short runs too few sequences
+		if outcomes[outcome] == 0 && !t.Failed() {
 			t.Errorf("no sequence had the outcome %q", outcome)
 		}
 	}

@@ -1,6 +1,7 @@
 package plan_test
 
 import (
+	"os"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
@@ -28,8 +29,8 @@ func collectLess(t *testing.T) {
 //   - No change is recorded in a state file before it has passed a health check.
 //   - In the end, the hosts match the inventory, or the change is rolled back.
 func TestSimulation(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	collectLess(t)
 	plantest.Seeded(t)
@@ -87,8 +88,8 @@ func TestSimulation(t *testing.T) {
 // A single apply installs each example inventory completely, in whatever valid order its steps run.
 // The end-to-end tests check the same on real machines.
 func TestSimulatedExamples(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	collectLess(t)
 	plantest.Seeded(t)
@@ -122,8 +123,8 @@ func TestSimulatedExamples(t *testing.T) {
 
 // The next run finishes an installation that was interrupted at any point.
 func TestSimulatedInterruptions(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	collectLess(t)
 	plantest.Seeded(t)

@@ -13,6 +13,7 @@ import (
 // CheckAccess reports a problem with the workstation's SSH files once, and not once for each host.
 // It connects to no host.
 func TestCheckAccess(t *testing.T) {
+	t.Parallel()
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei")
 	names := []string{"shaolin", "wudang", "emei"}
 	if err := f.CheckAccess(t.Context(), names); err != nil {

@@ -19,6 +19,7 @@ import (
 // TestAddonsWithAPIServer runs the add-on regression tests that need an API server but no running
 // pod.
 func TestAddonsWithAPIServer(t *testing.T) {
+	t.Parallel()
 	runAddonCases(t, []addonCase{
 		{"an object keeps its UID when its spelling changes", respelledObjects},
 		{"a custom resource keeps its UID when its CRD moves into the inventory", adoptedCRD},
@@ -56,7 +57,7 @@ func TestAddonsWithAPIServer(t *testing.T) {
 	})
 }
 
-// TestAddonsWithHelm runs the tests that also need the helm command, which `make test` does not build.
+// TestAddonsWithHelm runs the tests that also need the helm command, which `make test-lab` does not build.
 func TestAddonsWithHelm(t *testing.T) {
 	runAddonCases(t, []addonCase{
 		{"an add-on is installed once", installOnce},
@@ -470,6 +471,7 @@ data: {release: `+encode([]byte(encode([]byte(record))))+"}\n"))
 // TestAddonsWithHelmRelease adopts releases that the real helm command installed, with server-side
 // apply and with client-side apply.
 func TestAddonsWithHelmRelease(t *testing.T) {
+	t.Parallel()
 	w := newAddonWorld(t)
 	template := configMap("conf", `a: b{{ if .Values.debug }}, debug: "on"{{ end }} `) + "{{ if .Values.debug }}\n" + configMap("extra", "") + "{{ end }}\n" +
 		// Like Grafana's chart, this chart generates a random password at installation and reuses

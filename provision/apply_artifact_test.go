@@ -114,7 +114,7 @@ func uploads(t *testing.T, f *testFleet, host string) []string {
 }
 
 func TestArtifacts(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	releases := &localReleases{files: map[string]string{}}
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -197,10 +197,8 @@ func TestArtifacts(t *testing.T) {
 // The apply survives a connection loss during an upload. This is the most likely time for a
 // connection loss, because uploads take the longest.
 func TestConnectionLostDuringAnUpload(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	needRoot(t)
+	t.Parallel()
+	needLab(t)
 	releases := &localReleases{files: map[string]string{}}
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
@@ -224,7 +222,7 @@ func TestConnectionLostDuringAnUpload(t *testing.T) {
 }
 
 func TestArtifactFailsCleanly(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	const location = "example.org/tool.tar.gz"
 	for _, c := range []struct {
 		name, from string
@@ -261,6 +259,7 @@ func TestArtifactFailsCleanly(t *testing.T) {
 }
 
 func TestArtifactThatCannotBeFetched(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", resource.Artifact{Name: "tool", Location: "example.org/tool", SHA256: strings.Repeat("0", 64), Members: []resource.Member{{To: "/nonexistent/tool"}}})
 	_, err := f.withReleases(&localReleases{}).Apply(t.Context(), f.everything(t))
@@ -275,7 +274,7 @@ const contentDigest = "5f70bf18a086007016e948b04aed3b82103a36bea41755b6cddfaf10a
 // An image is imported, tagged and protected from garbage collection, and the host's state file
 // records its digest.
 func TestImages(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	const location = "example.org/pause.tar"
 	for _, c := range []struct {
 		name, tag, flags string
@@ -348,7 +347,8 @@ esac
 
 // Hosts download binaries if the inventory enables that. Failed downloads fall back to uploads.
 func TestHostsDownload(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
+	needLab(t)
 	releases := &localReleases{files: map[string]string{}}
 	served := map[string]string{"/dl.k8s.io/kubelet": "KUBELET", "/example.org/altered": "the login page"}
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -31,7 +31,6 @@ const encryptionFile = "/etc/kubernetes/encryption/config.yaml"
 // withStorageKeys returns a fleet with one host and two local encryption keys.
 func withStorageKeys(t *testing.T) (f *testFleet, path string) {
 	t.Helper()
-	needRoot(t)
 	f = newFleet(t, fleet.Options{}, "shaolin")
 	path = f.hosts["shaolin"].path(encryptionFile)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -184,6 +183,7 @@ func TestEncryptionKeyMismatch(t *testing.T) {
 
 // Keys are created only once.
 func TestEncryptionKeyIsCreated(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.step(plan.Operator, resource.EncryptionKey{Name: "new"})
 	f.step(plan.Operator, resource.EncryptionKey{Name: "given", Given: []byte("0123456789abcdef")})

@@ -10,6 +10,7 @@ import (
 )
 
 func TestCommands(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	log := t.TempDir() + "/log"

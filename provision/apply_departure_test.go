@@ -20,7 +20,6 @@ import (
 // host acts as the control-plane node, so its state file also has the cluster-wide records.
 func appliedFleet(t *testing.T) *testFleet {
 	t.Helper()
-	needRoot(t)
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "huashan")
 	f.inventory.Hosts[0].Roles = []string{inventory.RoleEtcd}
 	f.inventory.SSH = f.inventory.Hosts[1].SSH
@@ -186,6 +185,7 @@ func (f *testFleet) remember(t *testing.T, edit func(*fact.HostRecord)) {
 // changes it. An interrupted run therefore never leaves a changed host that kinstall does not know
 // about.
 func TestHostListIsRecordedFirst(t *testing.T) {
+	t.Parallel()
 	f := appliedFleet(t)
 	next := newHost(t)
 	next.program(t, "systemctl", systemctl)
@@ -195,7 +195,7 @@ func TestHostListIsRecordedFirst(t *testing.T) {
 	f.inventory.Hosts = append(f.inventory.Hosts, added)
 	f.reconnect(t, fleet.Options{})
 	f.step(plan.Cluster, resource.Host{Name: "hengshan"})
-	f.step("hengshan", resource.File{Path: next.path("/etc/x"), Content: "x", Ownership: self(t, 0o600)})
+	f.step("hengshan", resource.File{Path: next.path("/etc/x"), Content: "x", Ownership: byRoot(0o600)})
 	delta := f.survey(t)
 	var known bool
 	e := f.executor()
@@ -228,7 +228,7 @@ esac
 
 // All of the kubelet's containers are stopped on a removed host.
 func TestContainersStopOnARemovedHost(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	for _, runtime := range []string{"containerd.service", plan.DockerUnit} {
 		t.Run(runtime, func(t *testing.T) {
 			f := newFleet(t, fleet.Options{}, "huashan")

@@ -11,7 +11,7 @@ import (
 )
 
 func TestEtcdBackupStep(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	member := newBackedUp(t, "")
 	member.leads("8", 100)
 	f := newFleet(t, fleet.Options{}, "shaolin")

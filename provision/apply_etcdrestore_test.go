@@ -24,7 +24,7 @@ mkdir -p "$5/member/wal" && cp "$3" "$5/member/wal/data"
 // A restore builds the new data directory while etcd is still running. It then stops etcd and swaps
 // the directories. The old data directory is kept.
 func TestRestore(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", systemctl)
@@ -73,7 +73,7 @@ func TestRestore(t *testing.T) {
 
 // If the snapshot can't be restored, the running etcd is not stopped.
 func TestRestoreOfBadData(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", systemctl)

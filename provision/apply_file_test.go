@@ -19,6 +19,7 @@ import (
 // The owner of a service's data directory is changed recursively. If the service runs as another
 // user, it is stopped first. No file outside the directory changes its owner.
 func TestDirectoryChangesOwner(t *testing.T) {
+	t.Parallel()
 	needRoot(t)
 	const daemon = 1 // UID and GID of "daemon" on every Debian system
 	other := exec.Command("sleep", "600")
@@ -109,6 +110,7 @@ esac
 // If a directory's original owner no longer exists, the numeric UID is restored and no user is
 // created.
 func TestDirectoryReturnsToANumericOwner(t *testing.T) {
+	t.Parallel()
 	needRoot(t)
 	bin, data := t.TempDir(), t.TempDir()
 	for _, program := range []string{"systemctl", "groupadd", "useradd"} {

@@ -11,6 +11,7 @@ import (
 
 // kube-router's network policy rules are deleted after kube-router exits. Other rules stay.
 func TestPolicyRulesAreRemoved(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{Standalone: true}, "huashan")
 	h := f.hosts["huashan"]
 	h.program(t, "pgrep", `[ ! -e "$HOST/asked" ] && touch "$HOST/asked"`) // this fake pgrep finds the process only on its first call

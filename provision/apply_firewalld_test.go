@@ -14,7 +14,7 @@ import (
 // kinstall reads and changes firewalld's configuration, and undoes its changes when the host is
 // removed.
 func TestFirewalldZone(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
 	h.program(t, "systemctl", "")
@@ -79,7 +79,7 @@ esac
 
 // Files that firewalld rejects are removed, because they would prevent its next start.
 func TestFirewalldRefuses(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
 	h.program(t, "firewall-cmd", `case "$*" in -q*--check-config) exit 112 ;; *--check-config) echo "Error: INVALID_ZONE" >&2; exit 112 ;; *) echo "$*" >>"$HOST/told" ;; esac

@@ -11,7 +11,7 @@ import (
 )
 
 func TestSysctl(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	for key, file := range map[string]string{
 		"net.ipv4.ip_forward":              "net/ipv4/ip_forward",
 		"net/ipv4/conf/eth0.100/rp_filter": "net/ipv4/conf/eth0.100/rp_filter",
@@ -34,7 +34,7 @@ func TestSysctl(t *testing.T) {
 // A sysctl with AtLeast is only a minimum. If another program has set a higher value since the
 // plan, apply keeps that value.
 func TestSysctlAtLeast(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	for found, want := range map[string]string{"128\n": "8192\n", "8192\n": "8192\n", "16384\n": "16384\n"} {
 		f := newFleet(t, fleet.Options{}, "shaolin")
 		h := f.hosts["shaolin"]

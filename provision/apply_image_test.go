@@ -36,7 +36,7 @@ func imageArchive(name, content string, compressed bool) []byte {
 // The plan says "create" if the runtime was too slow to list its images, or if the image has another
 // name because an apply was interrupted between the import and the tag.
 func TestImageContentDecidesTheUpload(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	const wanted, archived = "registry.k8s.io/pause:3.10", "registry.k8s.io/pause-amd64:3.10"
 	digest := func(of string) string { return "sha256:" + resource.SHA256([]byte(of)) }
 	id, manifest, index, other, otherIndex := digest("config"), digest("manifest"), digest("index"), digest("other"), digest("other index")

@@ -15,7 +15,7 @@ import (
 // When an etcd member is removed, etcd is stopped and its data directory is renamed to keep it as a
 // backup. That backup replaces an older backup.
 func TestEtcdDataIsMovedAside(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", systemctl)

@@ -36,6 +36,7 @@ esac
 
 // dnf installs packages under their RHEL names, and kernel packages for the running kernel.
 func TestPackagesOfRHEL(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	for _, name := range []string{"conntrack", "kmod", "nginx"} {
 		f.step("shaolin", resource.Package{Name: name, Disables: "/etc/nginx/sites-enabled/default"})
@@ -58,14 +59,15 @@ func TestPackagesOfRHEL(t *testing.T) {
 // a default configuration file. The plan did not see that file, but apply must overwrite it and not
 // fail as stale. The same applies to a secret that a package generates.
 func TestPackageInstallsAManagedFile(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	keepalived := f.step("shaolin", resource.Package{Name: "keepalived"})
 	file := h.path("/etc/keepalived/keepalived.conf")
-	f.step("shaolin", resource.File{Path: file, Content: "ours\n", Ownership: self(t, 0o644), Packages: []string{"keepalived"}}, keepalived)
+	f.step("shaolin", resource.File{Path: file, Content: "ours\n", Ownership: byRoot(0o644), Packages: []string{"keepalived"}}, keepalived)
 	shared := resource.Authority{Name: "step-queue", Shared: true}
 	secret := h.path("/etc/keepalived/secret")
-	f.step("shaolin", resource.AuthorityFile{Authority: shared.Name, Part: resource.PartShared, Path: secret, Ownership: self(t, 0o600), Packages: []string{"keepalived"}}, keepalived, f.step(plan.Operator, shared))
+	f.step("shaolin", resource.AuthorityFile{Authority: shared.Name, Part: resource.PartShared, Path: secret, Ownership: byRoot(0o600), Packages: []string{"keepalived"}}, keepalived, f.step(plan.Operator, shared))
 	delta := f.everything(t)
 	f.rocky(t, delta, "shaolin", "9.6")
 	delta.Observed.Hosts["shaolin"].Facts.Put(fact.Key{Kind: fact.KindPackage, Name: "keepalived"}, fact.Package{})
@@ -81,6 +83,7 @@ func TestPackageInstallsAManagedFile(t *testing.T) {
 
 // An unavailable package fails only its own step, and the error names the unreachable repository.
 func TestPackageThatNoRepositoryHas(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", resource.Package{Name: "socat"})
 	gone := f.step("shaolin", resource.Package{Name: "gone"})
@@ -102,6 +105,7 @@ func TestPackageThatNoRepositoryHas(t *testing.T) {
 
 // The step waits while another process holds dnf's lock.
 func TestDNFIsBusy(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "huashan")
 	f.step("huashan", resource.Package{Name: "socat"})
 	delta := f.everything(t)
@@ -122,10 +126,11 @@ echo done >>"$HOST/dnf"
 // If a file has a different path on a distribution family, it is written and recorded under that
 // path.
 func TestFileWithADistributionSpecificPath(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
-	there := resource.File{Path: h.path("/usr/share/nginx/modules/zz.conf"), Content: "rhel", Ownership: self(t, 0o644)}
-	f.step("emei", resource.File{Path: h.path("/etc/nginx/modules-enabled/99.conf"), Content: "debian", Ownership: self(t, 0o644),
+	there := resource.File{Path: h.path("/usr/share/nginx/modules/zz.conf"), Content: "rhel", Ownership: byRoot(0o644)}
+	f.step("emei", resource.File{Path: h.path("/etc/nginx/modules-enabled/99.conf"), Content: "debian", Ownership: byRoot(0o644),
 		Elsewhere: map[string]resource.File{"RHEL": there}})
 	delta := f.everything(t)
 	delta.Observed.Hosts["emei"] = plan.Observation{Facts: fact.NewSet(fact.Host{OS: "ol", OSVersion: "9.4"})}

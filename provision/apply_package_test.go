@@ -23,6 +23,7 @@ case " $names " in *" gone "*) echo "E: Unable to locate package gone" >&2; exit
 // One call installs all packages, even if their number exceeds the host's limit of concurrent
 // steps.
 func TestPackagesAreInstalledTogether(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "apt-get", apt)
@@ -44,6 +45,7 @@ func TestPackagesAreInstalledTogether(t *testing.T) {
 // Installing a package must not trigger Ubuntu's needrestart, which would restart every service
 // that uses an updated library, on all hosts at once.
 func TestPackagesRestartNoOtherServices(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "apt-get", `if [ -z "${NEEDRESTART_SUSPEND-}" ]; then echo "nginx.service" >>"$HOST/restarted"; fi`)
@@ -56,6 +58,7 @@ func TestPackagesRestartNoOtherServices(t *testing.T) {
 
 // An unavailable package fails its own step and does not block other packages.
 func TestPackageThatIsMissing(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.hosts["shaolin"].program(t, "apt-get", apt)
 	f.step("shaolin", resource.Package{Name: "conntrack"})
@@ -77,6 +80,7 @@ func TestPackageThatIsMissing(t *testing.T) {
 
 // If another program holds apt's lock, the step waits and reports which program holds the lock.
 func TestPackageManagerIsBusy(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "huashan")
 	h := f.hosts["huashan"]
 	h.program(t, "apt-get", `if mkdir "$HOST/seen"; then echo "E: Could not get lock /var/lib/apt/lists/lock. It is held by process 812 (apt-get)" >&2; exit 100; fi
@@ -96,6 +100,7 @@ func TestPackageManagerIsBusy(t *testing.T) {
 // start. kinstall prevents the start with a temporary policy-rc.d file and removes that file
 // afterwards. A user's own policy-rc.d is kept.
 func TestPackagesDoNotStartServices(t *testing.T) {
+	t.Parallel()
 	for _, own := range []bool{false, true} {
 		t.Run(fmt.Sprintf("own policy %v", own), func(t *testing.T) {
 			f := newFleet(t, fleet.Options{}, "emei")
@@ -130,6 +135,7 @@ done
 // The next apply takes the service of an installed package for the user's, so an apply that ends
 // before it starts its own unit must have disabled that service already.
 func TestPackageDisablesItsIdleService(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
 	h.program(t, "apt-get", apt)
@@ -149,6 +155,7 @@ func TestPackageDisablesItsIdleService(t *testing.T) {
 // If one package name maps to several packages on a distribution, all of them are installed. The
 // step fails if any of them fails.
 func TestPackagesHaveOtherNames(t *testing.T) {
+	t.Parallel()
 	for _, missing := range []bool{false, true} {
 		f := newFleet(t, fleet.Options{}, "emei")
 		h := f.hosts["emei"]

@@ -29,7 +29,6 @@ const testBootID = "/proc/sys/kernel/random/boot_id"
 // and has not finished booting while the file "booting" exists.
 func (f *testFleet) rebootable(t *testing.T) {
 	t.Helper()
-	needRoot(t)
 	for _, h := range f.hosts {
 		h.create(t, testBootID, "boot")
 		h.program(t, "ctr", "")
@@ -62,6 +61,7 @@ func (h *testHost) reboots(t *testing.T) int {
 // A run that is killed before any of its writes is completed by the next run, which has no memory
 // of it. Each host reboots exactly once, and reboots again in the run after that.
 func TestRebootResumes(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	f.rebootable(t)
 	var left atomic.Int64 // the number of writes until the run is killed
@@ -108,6 +108,7 @@ func TestRebootResumes(t *testing.T) {
 }
 
 func TestRebootOfNodes(t *testing.T) {
+	t.Parallel()
 	broken := errors.New("broken")
 	const before, cordon, drain, after, pod, uncordon = "before ", "cordon shaolin for a turn", "drain shaolin", "after ", "gate new-pod", "uncordon shaolin from a turn"
 	for _, c := range []struct {
@@ -175,6 +176,7 @@ func TestRebootOfNodes(t *testing.T) {
 // A reboot deletes the lock of the host that every run locks first. Another run must still not
 // change the cluster together with this run.
 func TestRebootKeepsFencing(t *testing.T) {
+	t.Parallel()
 	for _, hosts := range [][]string{{"shaolin", "wudang", "emei"}, {"shaolin"}} {
 		f := newUnlockedFleet(t, fleet.Options{}, hosts...)
 		for i := range f.inventory.Hosts {
@@ -215,6 +217,7 @@ func TestRebootKeepsFencing(t *testing.T) {
 }
 
 func TestRebootQuery(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "uname", `if [ "$*" = -r ]; then echo 6.1.0-9-amd64; else echo shaolin 6.1.0-9-amd64 x86_64; fi`)

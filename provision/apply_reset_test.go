@@ -53,7 +53,6 @@ func (h *testHost) contents(t *testing.T) map[string]string {
 // must restore: a file that kinstall replaces, a disk for etcd and a kernel parameter.
 func customizedFleet(t *testing.T) (f *testFleet, before map[string]map[string]string) {
 	t.Helper()
-	needRoot(t)
 	f = newUnlockedFleet(t, fleet.Options{}, "shaolin", "huashan")
 	f.inventory.Hosts[0].Roles = []string{inventory.RoleEtcd}
 	before = map[string]map[string]string{}
@@ -225,6 +224,7 @@ func TestOriginalsAreSavedOnce(t *testing.T) {
 // A reset also restores things other than files and directories, such as packages and units.
 // kinstall saves and restores them with the host's own tools.
 func TestOriginalsOfEachKind(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{Standalone: true}, "huashan")
 	h := f.hosts["huashan"]
 	h.program(t, "dpkg-query", `case $* in
@@ -303,6 +303,7 @@ systemctl start -- docker.service
 // On a host with dnf, a reset removes the packages that kinstall installed and their dependencies.
 // Packages that were installed before are kept.
 func TestOriginalsOfRHEL(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{Standalone: true}, "huashan")
 	h := f.hosts["huashan"]
 	h.program(t, "dpkg-query", "exit 64")

@@ -20,7 +20,7 @@ import (
 // stores a new or an existing certificate and key at the symlink's target. Removing the resource
 // deletes all of its files.
 func TestRotatedCertificateEndToEnd(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", "echo \"$@\" >> "+h.path("/systemctl")+"\n")
@@ -129,7 +129,6 @@ func TestRotatedCertificateEndToEnd(t *testing.T) {
 // When rotation is turned on, kinstall reuses the node's existing certificate. If that certificate
 // has changed since the plan, the step fails as stale.
 func TestRotatedCertificateIsStale(t *testing.T) {
-	needRoot(t)
 	m, h := machineOf(t)
 	taken := resource.Pair{Path: h.path("/a.crt"), KeyPath: h.path("/a.key")}
 	if err := os.WriteFile(taken.Path, []byte("other"), 0o600); err != nil {
@@ -147,7 +146,7 @@ func TestRotatedCertificateIsStale(t *testing.T) {
 // kubelet requests itself. The kubelet keeps the old certificate until its rolling update. If the
 // certificate is unusable, kinstall makes the kubelet request a new one.
 func TestRequestedCertificate(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", "echo \"$@\" >> "+h.path("/systemctl")+"\n")

@@ -222,7 +222,7 @@ func TestStopControlPlane(t *testing.T) {
 // If a static pod has the right manifest but is not running, every plan has a step for it. Applying
 // that step writes and records nothing.
 func TestCheckWritesNothing(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	pod := resource.StaticPod{Name: "kinstall-test-pod", Node: "shaolin", Path: "/etc/kubernetes/manifests/kinstall-test-pod.yaml", Manifest: "kind: Pod\n"}
 	id := f.step("shaolin", pod)

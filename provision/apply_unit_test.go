@@ -23,7 +23,7 @@ import (
 // A unit is restarted if its files have changed since its last start, even if the run that wrote
 // the files crashed before the restart.
 func TestRestartSurvivesACrash(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", systemctl)
@@ -94,7 +94,7 @@ func TestRestartSurvivesACrash(t *testing.T) {
 // apply does not repeat the restart after a crash. The state file is written only once for the
 // restart.
 func TestStateIsWrittenRightAfterARestart(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", systemctl)
@@ -122,7 +122,7 @@ func TestStateIsWrittenRightAfterARestart(t *testing.T) {
 }
 
 func TestUnitReload(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", systemctl)
@@ -141,7 +141,7 @@ func TestUnitReload(t *testing.T) {
 
 // Each resource that changes a system setting must run exactly the commands listed here.
 func TestSystemCommands(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	orphan := func(id string) resource.Resource { return resource.Orphan{Was: resource.ID(id)} }
 	routes := resource.StaticRoutes{Table: resource.NewRouteTable([]resource.Route{{Destination: "10.244.1.0/24", Via: "10.0.0.2"}})}
 	for _, c := range []struct {
@@ -242,6 +242,7 @@ esac
 // Starting a unit always runs daemon-reload first. The only exception is a new unit whose files
 // systemd has already loaded.
 func TestUnitFilesAreReloaded(t *testing.T) {
+	t.Parallel()
 	const known = "LoadState=loaded\\nUnitFileState=enabled\\nNeedDaemonReload=no\\n"
 	for _, c := range []struct {
 		name, was, says string

@@ -31,7 +31,7 @@ const awkward = "it's $HOME `x` \\c \\0101 %s \x81\x88\xff1 …\\\n"
 // Files that are ready at the same time are written by one script. If one file fails, its step
 // reports the error and the other files are still written.
 func TestBatchedStepsShareScripts(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	dir := t.TempDir()
 	own := resource.Ownership{Mode: 0o640, Owner: "root", Group: "root"}
@@ -63,6 +63,7 @@ func TestBatchedStepsShareScripts(t *testing.T) {
 
 // A step in a batch fails if the batch's script prints no result for that step.
 func TestBatchedStepsWithoutAResult(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	joined := 0
 	f.hosts["shaolin"].answer = func(script string, _, _ io.Writer) (int, bool) {
@@ -81,6 +82,7 @@ func TestBatchedStepsWithoutAResult(t *testing.T) {
 // If the script of a batch is killed, the steps that it has not finished fail. Their errors say how
 // the script ended.
 func TestBatchedStepsThatAreKilled(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	killed := 0
 	f.hosts["shaolin"].answer = func(script string, stdout, _ io.Writer) (int, bool) {
@@ -110,7 +112,7 @@ func TestBatchedStepsThatAreKilled(t *testing.T) {
 // Services that are ready to start share one script, which runs after the host's files are written.
 // Each service has its own result, and each started service is recorded.
 func TestBinariesShareAScript(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	for _, broken := range []string{"none", "b.service"} {
 		f := newFleet(t, fleet.Options{}, "shaolin")
 		h, file := f.hosts["shaolin"], filepath.Join(t.TempDir(), "config")
@@ -148,10 +150,8 @@ if [ "$3" = `+broken+` ]; then echo "$3 is broken" >&2; exit 1; fi`)
 
 // A hanging service does not affect the services that the same script started earlier.
 func TestProgramHangsInABatch(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	needRoot(t)
+	t.Parallel()
+	needLab(t)
 	f := newFleet(t, fleet.Options{Deadlines: fleet.Deadlines{Step: 5 * time.Second}}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", `[ "$*" != "restart -- b.service" ] || exec sleep 600`)
@@ -168,7 +168,7 @@ func TestProgramHangsInABatch(t *testing.T) {
 
 // If one file is too large to upload, the other files in the same batch are still uploaded.
 func TestUploadFailsInABatch(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.hosts["shaolin"].NoSFTP(true)
 	f.hosts["shaolin"].answer = func(script string, _, _ io.Writer) (int, bool) {

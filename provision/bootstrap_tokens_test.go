@@ -42,10 +42,8 @@ func (c *countedTokens) Remove(context.Context, cluster.Token) error {
 // A hundred workers join with one token, which is deleted at the end. A broken kubelet does not
 // block the others.
 func TestManyWorkersJoin(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	needRoot(t)
+	t.Parallel()
+	needLab(t)
 	const workers, unhealthy = 100, "worker-042"
 	var names []string
 	for i := range workers {
@@ -149,6 +147,7 @@ func TestManyWorkersJoin(t *testing.T) {
 
 // If the token can't be created, the step fails with the reason and writes no bootstrap kubeconfig.
 func TestNoToken(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	executor := f.executor()

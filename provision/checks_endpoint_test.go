@@ -28,6 +28,7 @@ func (a trustingAuthorities) ClientTLS(string, string, []string, time.Duration) 
 // When the load balancer's port changes, each load balancer listens on the old port until its
 // rolling update. The health check therefore accepts an answer on the old port too.
 func TestEndpointAtTheOldPort(t *testing.T) {
+	t.Parallel()
 	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
 	closed := httptest.NewServer(http.NotFoundHandler())
@@ -61,6 +62,7 @@ func TestEndpointAtTheOldPort(t *testing.T) {
 
 // Executor.Look returns the result of each health check without retrying, and needs no lock.
 func TestLook(t *testing.T) {
+	t.Parallel()
 	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
 	f := newUnlockedFleet(t, fleet.Options{}, "emei")

@@ -101,7 +101,7 @@ func TestRoutesLearned(t *testing.T) {
 	routes := func(host, lines string) {
 		f.hosts[host].program(t, "ip", `case "$*" in *" route show "*) cat <<EOF
 `+lines+`EOF
-;; *) exec /sbin/ip "$@" ;; esac
+;; esac
 `)
 	}
 	wait := func() error {

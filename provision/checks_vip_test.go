@@ -16,6 +16,7 @@ import (
 // The host that holds the VIP may be changed only if keepalived runs on another host. Other hosts
 // may always be changed.
 func TestVIPWithoutAHost(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "wudang", "emei")
 	f.inventory.LoadBalancer = &inventory.LoadBalancer{Hosts: []string{"wudang", "emei"}, VirtualAddress: netip.MustParseAddr("10.88.0.40")}
 	e := f.executor()

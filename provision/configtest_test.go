@@ -24,6 +24,7 @@ if grep -q '^bad$' "$HOST/seen"; then echo 'nginx: [emerg] unknown directive "ba
 `
 
 func TestConfigurationIsTestedBeforeItReplacesTheOldOne(t *testing.T) {
+	t.Parallel()
 	needRoot(t)
 	for _, c := range []struct {
 		name, there, content string
@@ -59,7 +60,7 @@ func TestConfigurationIsTestedBeforeItReplacesTheOldOne(t *testing.T) {
 				before = resource.SHA256([]byte(c.there))
 			}
 			err := m.WriteFile(t.Context(), fleet.FileWrite{
-				Label: "create it", Path: file, Content: []byte(c.content), Own: self(t, 0o640), Before: before, Test: resource.NginxTest,
+				Label: "create it", Path: file, Content: []byte(c.content), Own: byRoot(0o640), Before: before, Test: resource.NginxTest,
 			})
 			var refused *fleet.RefusedError
 			if got := errors.As(err, &refused); got != c.refused || !got && err != nil {
@@ -99,12 +100,11 @@ func TestConfigurationIsTestedBeforeItReplacesTheOldOne(t *testing.T) {
 
 // A file is not written if its configuration test can't run.
 func TestConfigurationThatCannotBeTested(t *testing.T) {
-	needRoot(t)
 	m, h := machineOf(t)
 	h.program(t, "nginx", nginxTest)
 	h.program(t, "unshare", "echo 'unshare failed: Operation not permitted' >&2; exit 1\n")
 	file := h.path("/etc/file.conf")
-	err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "create it", Path: file, Content: []byte("new\n"), Own: self(t, 0o640), Test: resource.NginxTest})
+	err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "create it", Path: file, Content: []byte("new\n"), Own: byRoot(0o640), Test: resource.NginxTest})
 	var refused *fleet.RefusedError
 	if err == nil || errors.As(err, &refused) || !strings.Contains(err.Error(), "the configuration test could not be run") || !strings.Contains(err.Error(), "not permitted") {
 		t.Errorf("writeFile: %v", err)
@@ -118,6 +118,7 @@ func TestConfigurationThatCannotBeTested(t *testing.T) {
 // there is nothing to roll back. The service is not restarted, and the rolling update does not
 // continue on other hosts.
 func TestRollingUpdateStopsAtARejectedFile(t *testing.T) {
+	t.Parallel()
 	needRoot(t)
 	hosts := []string{"shaolin", "wudang"}
 	f := newFleet(t, fleet.Options{}, hosts...)

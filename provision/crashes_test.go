@@ -18,9 +18,8 @@ import (
 // A wait ends early if a watched process has failed permanently, and the error includes the host's
 // diagnosis.
 func TestWaitingEndsWithAProgram(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	t.Parallel()
+	needLab(t)
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	dead := resource.Process{Host: "wudang", Unit: "kubelet.service"}
 	f.hosts["wudang"].program(t, "systemctl", "printf 'LoadState=loaded\\nActiveState=failed\\nSubState=failed\\nResult=exit-code\\nExecMainCode=1\\nExecMainStatus=78\\nNRestarts=2\\n'\n")
@@ -57,9 +56,8 @@ func TestWaitingEndsWithAProgram(t *testing.T) {
 // A process may still recover if it has crashed only once, or if this run will change it. The wait
 // then continues until the timeout, and the error names the process.
 func TestWaitingInVainNamesTheProgram(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	t.Parallel()
+	needLab(t)
 	kubelet := resource.Process{Host: "wudang", Unit: "kubelet.service"}
 	for _, c := range []struct {
 		state   string

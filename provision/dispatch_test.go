@@ -12,6 +12,7 @@ import (
 // At most stepsPerHost steps run concurrently on one host, and at most -parallelism steps run on
 // all hosts together.
 func TestSlots(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ parallelism, onOne, onThree int }{{1, 1, 1}, {7, stepsPerHost, 7}, {100, stepsPerHost, 3 * stepsPerHost}} {
 		f := newFleet(t, fleet.Options{Parallelism: c.parallelism}, "shaolin", "wudang", "emei")
 		for name := range f.hosts {

@@ -108,6 +108,7 @@ func (s *fakeHosts) begun() []string {
 }
 
 func TestApplyKeepsTheOrderOfEdges(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
 	// Add the steps in reverse order, so that only their dependencies can produce the right order.
@@ -136,6 +137,7 @@ func TestApplyKeepsTheOrderOfEdges(t *testing.T) {
 }
 
 func TestApplyRunsIndependentStepsInParallelButNotTooMany(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	s := fakes(f)
 	const steps = 3 * stepsPerHost
@@ -163,6 +165,7 @@ func TestApplyRunsIndependentStepsInParallelButNotTooMany(t *testing.T) {
 }
 
 func TestApplyContinuesAfterAFailure(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
 	s.fail["bad"] = "no such device"
@@ -205,6 +208,7 @@ func TestApplyContinuesAfterAFailure(t *testing.T) {
 }
 
 func TestApplyInterrupted(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
 	began, release := s.block("slow")
@@ -259,6 +263,7 @@ func TestApplyInterrupted(t *testing.T) {
 }
 
 func TestApplyBeforeAnythingBegan(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	s := fakes(f)
 	f.step("shaolin", named("a"))
@@ -275,6 +280,7 @@ func TestApplyBeforeAnythingBegan(t *testing.T) {
 // A step is skipped if it depends on a step that is missing from the delta, such as a step of an
 // unreachable host.
 func TestApplySkipsDependentsOfAnAbsentStep(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	fakes(f)
 	orphaned := f.step("shaolin", named("orphaned"), plan.NewStepID("wudang", named("elsewhere").ID()))
@@ -289,6 +295,7 @@ func TestApplySkipsDependentsOfAnAbsentStep(t *testing.T) {
 }
 
 func TestApplyRefuses(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	s := fakes(f)
 	a, b := plan.NewStepID("shaolin", named("a").ID()), plan.NewStepID("shaolin", named("b").ID())
@@ -310,11 +317,11 @@ func TestApplyRefuses(t *testing.T) {
 // Apply writes the state file once at the end, and not after each step. It makes additional writes
 // only for records that must survive a crash.
 func TestApplyWritesStateOnce(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	for i := range 10 {
-		f.step("shaolin", resource.Directory{Path: h.path(fmt.Sprintf("/etc/d%d", i)), Ownership: self(t, 0o755)})
+		f.step("shaolin", resource.Directory{Path: h.path(fmt.Sprintf("/etc/d%d", i)), Ownership: byRoot(0o755)})
 	}
 	f.mustApply(t, f.survey(t))
 	written := 0
@@ -338,11 +345,11 @@ func TestApplyWritesStateOnce(t *testing.T) {
 // Even if the delta has no changes, Apply records the resources that are already in the desired
 // state as managed.
 func TestApplyWithoutChanges(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	// /etc already exists, although kinstall did not create it.
-	f.step("shaolin", resource.Directory{Path: h.path("/etc"), Ownership: self(t, 0o755)})
+	f.step("shaolin", resource.Directory{Path: h.path("/etc"), Ownership: byRoot(0o755)})
 	delta := f.survey(t)
 	if n := len(changes(delta)); n != 0 {
 		t.Fatalf("%d changes", n)
@@ -367,7 +374,7 @@ func TestApplyWithoutChanges(t *testing.T) {
 	// Apply also drops the records of resources that were removed from the inventory and need no
 	// cleanup.
 	f.steps = nil
-	f.step("shaolin", resource.Directory{Path: h.path("/run"), Ownership: self(t, 0o755)})
+	f.step("shaolin", resource.Directory{Path: h.path("/run"), Ownership: byRoot(0o755)})
 	f.reconnect(t, fleet.Options{})
 	f.mustApply(t, f.survey(t))
 	resources := h.stateFile(t).Resources
@@ -378,11 +385,11 @@ func TestApplyWithoutChanges(t *testing.T) {
 
 // An apply that makes changes also records the unchanged resources as managed.
 func TestApplyAdopts(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
-	f.step("shaolin", resource.Directory{Path: h.path("/etc"), Ownership: self(t, 0o755)})
-	f.step("shaolin", resource.Directory{Path: h.path("/etc/new"), Ownership: self(t, 0o755)})
+	f.step("shaolin", resource.Directory{Path: h.path("/etc"), Ownership: byRoot(0o755)})
+	f.step("shaolin", resource.Directory{Path: h.path("/etc/new"), Ownership: byRoot(0o755)})
 	f.mustApply(t, f.survey(t))
 	if n := len(h.stateFile(t).Resources); n != 2 {
 		t.Errorf("%d resources in the state", n)
@@ -392,10 +399,10 @@ func TestApplyAdopts(t *testing.T) {
 // Keys in etcd can't be deleted if the inventory has no etcd member left. Apply then only removes
 // the keys from the host's state file.
 func TestEtcdKeyRecordsAreDroppedWithoutMembers(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
-	f.step("shaolin", resource.Directory{Path: h.path("/etc"), Ownership: self(t, 0o755)})
+	f.step("shaolin", resource.Directory{Path: h.path("/etc"), Ownership: byRoot(0o755)})
 	f.mustApply(t, f.survey(t))
 	state := h.stateFile(t)
 	keys := resource.NewID("etcd", "/coreos.com/network/")
@@ -414,6 +421,7 @@ func TestEtcdKeyRecordsAreDroppedWithoutMembers(t *testing.T) {
 
 // The step with the longest chain of dependents starts first.
 func TestApplyBeginsWithTheLongestChain(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{Parallelism: 1}, "shaolin")
 	s := fakes(f)
 	f.step("shaolin", named("single"))
@@ -430,6 +438,7 @@ func TestApplyBeginsWithTheLongestChain(t *testing.T) {
 
 // A released lock does not count as lost, and can be taken again.
 func TestLock(t *testing.T) {
+	t.Parallel()
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang")
 	free, err := f.Lock(t.Context(), []string{"shaolin", "wudang"}, "first")
 	if err != nil {

@@ -23,10 +23,7 @@ import (
 // TestFaults applies each scenario and injects random faults at random positions in the scripts of
 // one host. drawFaults decides how many faults are tested.
 func TestFaults(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	needRoot(t)
+	needLab(t)
 	seed := uint64(time.Now().UnixNano())
 	if given, err := strconv.ParseUint(os.Getenv("KINSTALL_FAULTS_SEED"), 10, 64); err == nil {
 		seed = given

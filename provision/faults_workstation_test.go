@@ -40,10 +40,7 @@ func (f *testFleet) describeWorkstation(t *testing.T) {
 // directory on the workstation. It repeats this for each file system event of the apply. The next
 // apply must always succeed.
 func TestKilledWhileWritingBesideTheInventory(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	needRoot(t)
+	needLab(t)
 	t.Parallel()
 	w := newFaultWorld(t, bare)
 	events := w.killAtEvent(t, 0)

@@ -78,9 +78,6 @@ const attemptVariable = "KINSTALL_TEST_ATTEMPT"
 
 // TestFaultsApply is the child process that TestFaults kills. It is not a test by itself.
 func TestFaultsApply(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
 	file := os.Getenv(attemptVariable)
 	if file == "" {
 		t.Skip("run by TestFaults")

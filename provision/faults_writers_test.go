@@ -14,10 +14,7 @@ import (
 // TestTwoAppliesAtOnce repeatedly starts two conflicting applies on the same hosts. Their writes
 // must not interleave.
 func TestTwoAppliesAtOnce(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	needRoot(t)
+	needLab(t)
 	t.Parallel()
 	clusters, rounds := 1, 5
 	if allFaults() {
@@ -55,7 +52,7 @@ func (f *testFleet) applyTwice(t *testing.T, texts ...string) {
 	for _, text := range texts {
 		run := &testFleet{hosts: f.hosts, inventory: f.inventory, authorities: f.authorities}
 		for _, host := range faultHosts {
-			run.step(host, resource.File{Path: f.hosts[host].path("/etc/file"), Content: text, Ownership: self(t, 0o644)})
+			run.step(host, resource.File{Path: f.hosts[host].path("/etc/file"), Content: text, Ownership: byRoot(0o644)})
 		}
 		go func() {
 			run.Fleet = fleet.New(f.inventory, f.authorities, fleet.Options{LockTimeout: time.Minute})

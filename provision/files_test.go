@@ -57,7 +57,7 @@ func TestWriteFile(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			file := h.path(c.path)
-			err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "write", Path: file, Content: c.content, Own: self(t, c.mode)})
+			err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "write", Path: file, Content: c.content, Own: byRoot(c.mode)})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -98,7 +98,7 @@ func TestWriteFileIsAtomic(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer open.Close()
-	if err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "write", Path: file, Content: []byte("new\n"), Own: self(t, 0o644), Before: resource.SHA256([]byte("old\n"))}); err != nil {
+	if err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "write", Path: file, Content: []byte("new\n"), Own: byRoot(0o644), Before: resource.SHA256([]byte("old\n"))}); err != nil {
 		t.Fatal(err)
 	}
 	if old, _ := io.ReadAll(open); string(old) != "old\n" {
@@ -116,7 +116,7 @@ func TestWriteFileIsPrivateFromTheFirstByte(t *testing.T) {
 	h.program(t, "sha256sum", `for f in "$HOST"/etc/.kinstall.*; do stat -c '%a %s' "$f" >>"$HOST/seen"; done
 exec /usr/bin/sha256sum "$@"
 `)
-	if err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "write", Path: h.path("/etc/file"), Content: []byte("secret\n"), Own: self(t, 0o644)}); err != nil {
+	if err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "write", Path: h.path("/etc/file"), Content: []byte("secret\n"), Own: byRoot(0o644)}); err != nil {
 		t.Fatal(err)
 	}
 	if got := h.read(t, h.path("/seen")); got != "600 7\n" {
@@ -145,7 +145,7 @@ func TestWriteFileGuard(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "update file", Path: file, Content: []byte("new\n"), Own: self(t, 0o644), Before: c.before, AnyBefore: c.any})
+			err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "update file", Path: file, Content: []byte("new\n"), Own: byRoot(0o644), Before: c.before, AnyBefore: c.any})
 			if got := errors.Is(err, fleet.ErrStale); got != c.stale {
 				t.Fatalf("writeFile: %v", err)
 			}
@@ -170,7 +170,7 @@ func TestWriteFileGuard(t *testing.T) {
 func TestWriteFileRefusesDamage(t *testing.T) {
 	m, h := machineOf(t)
 	file := h.path("/etc/file")
-	w := fleet.FileWrite{Label: "write", Path: file, Content: []byte("whole\n"), Own: self(t, 0o644)}
+	w := fleet.FileWrite{Label: "write", Path: file, Content: []byte("whole\n"), Own: byRoot(0o644)}
 	_, err := m.Change(t.Context(), ssh.Command{Label: "write", Script: fleet.ScriptHeader + fleet.GuardScript(w.Path, w.Before) + fleet.PlaceScript(w, "sent"), Stdin: []byte("who")})
 	var exit *ssh.ExitError
 	if !errors.As(err, &exit) || !strings.Contains(err.Error(), "arrived damaged") {
@@ -196,18 +196,18 @@ func TestWriteFileFailsCleanly(t *testing.T) {
 		{"no such owner", func(*testing.T, string) {}, resource.Ownership{Mode: 0o644, Owner: "nobody-like-this", Group: "root"}, ""},
 		{"disk full", func(t *testing.T, _ string) {
 			h.program(t, "sync", "echo 'sync: No space left on device' >&2\nexit 1\n")
-		}, self(t, 0o644), ""},
+		}, byRoot(0o644), ""},
 		{"old file kept when the disk is full", func(t *testing.T, file string) {
 			if err := os.WriteFile(file, []byte("old\n"), 0o644); err != nil {
 				t.Fatal(err)
 			}
-		}, self(t, 0o644), old},
+		}, byRoot(0o644), old},
 		{"the path is a directory", func(t *testing.T, file string) {
 			os.Remove(filepath.Join(h.bin, "sync"))
 			if err := os.MkdirAll(filepath.Join(file, "sub"), 0o755); err != nil {
 				t.Fatal(err)
 			}
-		}, self(t, 0o644), ""},
+		}, byRoot(0o644), ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			file := h.path("/etc/" + c.name)
@@ -273,7 +273,7 @@ func TestManifestsAreStagedElsewhere(t *testing.T) {
 exec /usr/bin/sha256sum "$@"
 `)
 	manifest := plan.ManifestDirectory + "/etcd.yaml"
-	if err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "write", Path: manifest, Content: []byte("x"), Own: self(t, 0o600)}); err != nil {
+	if err := m.WriteFile(t.Context(), fleet.FileWrite{Label: "write", Path: manifest, Content: []byte("x"), Own: byRoot(0o600)}); err != nil {
 		t.Fatal(err)
 	}
 	if seen := h.read(t, h.path("/seen")); seen != "" {
@@ -294,8 +294,8 @@ func TestWriteFilesChecksAllBeforeItWritesAny(t *testing.T) {
 		}
 	}
 	writes := []fleet.FileWrite{
-		{Path: key, Content: []byte("new key\n"), Own: self(t, 0o600), AnyBefore: true},
-		{Path: cert, Content: []byte("new certificate\n"), Own: self(t, 0o644), Before: resource.SHA256([]byte("old certificate\n"))},
+		{Path: key, Content: []byte("new key\n"), Own: byRoot(0o600), AnyBefore: true},
+		{Path: cert, Content: []byte("new certificate\n"), Own: byRoot(0o644), Before: resource.SHA256([]byte("old certificate\n"))},
 	}
 	if err := m.WriteFiles(t.Context(), "replace", writes...); !errors.Is(err, fleet.ErrStale) {
 		t.Errorf("writeFiles: %v", err)
@@ -315,7 +315,7 @@ func TestWriteFilesChecksAllBeforeItWritesAny(t *testing.T) {
 
 // Files of every kind are created, are unchanged on a second apply, and are then removed.
 func TestFilesEndToEnd(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	ca := resource.Authority{Name: plan.AuthorityEtcd, CommonName: "etcd-ca", Validity: 24 * time.Hour}
@@ -421,7 +421,7 @@ func fits(cert, key []byte) error {
 // A secret is sent only as the data on a script's standard input. It must not appear in any command
 // line, script, output or error.
 func TestSecretsStayInThePayload(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	if err := f.authorities.Create(resource.Authority{Name: plan.AuthorityKubernetes, CommonName: "ca", Validity: 24 * time.Hour}); err != nil {
@@ -499,7 +499,7 @@ func TestSecretsStayInThePayload(t *testing.T) {
 
 // The state file is readable only by root, in a directory that others may read.
 func TestStateFile(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	f.step("shaolin", resource.File{Path: h.path("/etc/x"), Content: "x"})

@@ -36,7 +36,7 @@ func (f *testFleet) withSettings(t *testing.T, zone string) {
 }
 
 func TestAppliesAreRecordedOnHosts(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	var warnings []string
@@ -44,7 +44,7 @@ func TestAppliesAreRecordedOnHosts(t *testing.T) {
 		f.reconnect(t, fleet.Options{Log: func(line string) { warnings = append(warnings, line) }})
 		f.withSettings(t, zone)
 		f.steps = nil
-		f.step("shaolin", resource.File{Path: h.path("/etc/zone"), Content: zone + "\n", Ownership: self(t, 0o644)})
+		f.step("shaolin", resource.File{Path: h.path("/etc/zone"), Content: zone + "\n", Ownership: byRoot(0o644)})
 		return f.survey(t)
 	}
 	failOn := func(text string) {

@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
-	"os/user"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -25,6 +24,7 @@ import (
 	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/internal/check"
 	"github.com/kinstall/kinstall/provision/pki"
+	"github.com/kinstall/kinstall/provision/shell"
 	"github.com/kinstall/kinstall/provision/sshtest"
 )
 
@@ -67,6 +67,12 @@ func newHost(t *testing.T) *testHost {
 	}
 	// A test must not start real timers on the local machine.
 	h.program(t, "systemd-run", `echo "$*" >>"$HOST/timers"`)
+	if os.Getuid() != 0 { // the current user stands in for root
+		h.program(t, "chown", `case "$*" in *root:root* | --reference=*) ;; *) command -p chown "$@" ;; esac`)
+	}
+	// The host has no ports or routes, whatever the local machine has.
+	h.program(t, "ss", "")
+	h.program(t, "ip", "")
 	h.Server = sshtest.New(t, sshtest.Options{Handler: h.serve, SFTP: true})
 	return h
 }
@@ -90,6 +96,9 @@ func (h *testHost) stagingPrefix() string {
 // The method program installs a shell script as a program on the host.
 func (h *testHost) program(t *testing.T, name, script string) {
 	t.Helper()
+	// A process that another test forks now would inherit the open file, which then can't be executed.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	if err := os.WriteFile(filepath.Join(h.bin, name), []byte("#!/bin/sh\n"+script), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -142,6 +151,7 @@ func (h *testHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer)
 		fleet.LockPath, h.path(fleet.LockPath),
 		"/etc/kubernetes", h.path("/etc/kubernetes"),
 		"/etc/hostname", h.path("/etc/hostname"),
+		"temporary "+shell.Quote("/etc")+";", "temporary "+shell.Quote(h.path("/etc"))+";",
 		"/etc/firewalld", h.path("/etc/firewalld"),
 		"/etc/systemd/system/", h.path("/etc/systemd/system/"),
 		"/var/log/audit/", h.path("/var/log/audit/"),
@@ -150,6 +160,9 @@ func (h *testHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer)
 		"/usr/sbin/policy-rc.d", h.path("/bin/policy-rc.d"),
 		"PATH=/usr/local/sbin:", "PATH="+h.bin+":/usr/local/sbin:",
 	).Replace(commands)
+	if os.Getuid() != 0 {
+		moved = strings.NewReplacer("$nl%u %U %g %G", "${nl}0 root 0 root", " -o 'root' -g 'root'", "").Replace(moved)
+	}
 	if h.node != "" {
 		moved = h.podPaths().Replace(moved)
 		h.kubelet()
@@ -306,12 +319,14 @@ func newFleet(t *testing.T, options fleet.Options, names ...string) *testFleet {
 // newUnlockedFleet returns a fleet that has not connected yet.
 func newUnlockedFleet(t *testing.T, options fleet.Options, names ...string) *testFleet {
 	t.Helper()
-	store, err := pki.Open(filepath.Join(t.TempDir(), "pki"), pki.Options{})
+	dir := filepath.Join(t.TempDir(), "pki")
+	store, err := pki.Open(dir, pki.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	f := &testFleet{hosts: map[string]*testHost{}, authorities: store}
 	f.inventory = &inventory.Inventory{Cluster: inventory.Cluster{Name: "wuxia"}}
+	f.inventory.PKI.Dir = dir
 	for _, name := range names {
 		h := newHost(t)
 		f.hosts[name] = h
@@ -438,26 +453,23 @@ func outcomes(report *Report) map[plan.StepID]EventKind {
 	return found
 }
 
-// The function self returns a file ownership with the current user and the given mode, so that
-// tests need not run as root.
-func self(t *testing.T, mode uint32) resource.Ownership {
-	t.Helper()
-	u, err := user.Current()
-	if err != nil {
-		t.Fatal(err)
-	}
-	g, err := user.LookupGroupId(u.Gid)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return resource.Ownership{Mode: mode, Owner: u.Username, Group: g.Name}
+// byRoot returns the ownership that a testHost reports for the files of the current user.
+func byRoot(mode uint32) resource.Ownership {
+	return resource.Ownership{Mode: mode, Owner: "root", Group: "root"}
 }
 
-// needRoot skips the test unless it runs as root. Use it in tests that write files which must be
-// owned by root, such as state files, certificates and binaries.
+// needLab leaves a test to the lab level, because it is slow, or needs root or other programs.
+func needLab(t *testing.T) {
+	t.Helper()
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
+}
+
+// needRoot is needLab for a test that needs other users or namespaces.
 func needRoot(t *testing.T) {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("only root can give files to root")
+	if needLab(t); os.Getuid() != 0 {
+		t.Skip("needs root")
 	}
 }

@@ -117,9 +117,7 @@ const escapes = "\x1b[2J\x1b]0;owned\x07\r\u202eevil\x00\x9b"
 // A host that misbehaves in any way is reported as unreachable, within limits on time and memory.
 // The error is short and safe to print, and other hosts are not affected.
 func TestHostileHosts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	needLab(t)
 	honest := honestAnswer(t)
 	garbage := make([]byte, 100<<10)
 	for i, seed := 0, rand.New(rand.NewPCG(1, 2)); i < len(garbage); i++ {
@@ -220,9 +218,7 @@ func checkRefused(t *testing.T, o plan.Observation, want string) {
 // Memory use stays bounded if all hosts send the maximum allowed output, or send output without
 // end. The measurement includes the test's servers.
 func TestHundredHostileHostsInMemory(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	needLab(t)
 	honest := honestAnswer(t)
 	var sysctls strings.Builder
 	for i := 0; sysctls.Len() < probe.MaxOutput*9/10; i++ {
@@ -274,7 +270,7 @@ func TestObserveLargeFiles(t *testing.T) {
 		if err := os.WriteFile(p, large, 0o644); err != nil {
 			t.Fatal(err)
 		}
-		f.step("emei", resource.File{Path: p, Content: "small", Ownership: self(t, 0o644)})
+		f.step("emei", resource.File{Path: p, Content: "small", Ownership: byRoot(0o644)})
 	}
 	stop := peak()
 	delta := f.survey(t)
@@ -347,10 +343,7 @@ func TestLockHasADeadline(t *testing.T) {
 
 // A hanging step times out and reports that its outcome is unknown. Other hosts continue.
 func TestStepHasADeadline(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	needRoot(t)
+	needLab(t)
 	f := newFleet(t, fleet.Options{Deadlines: fleet.Deadlines{Step: 3 * time.Second}}, "emei", "wudang")
 	hangs := f.step("emei", resource.File{Path: f.hosts["emei"].path("/etc/x"), Content: "x"})
 	works := f.step("wudang", resource.File{Path: f.hosts["wudang"].path("/etc/x"), Content: "x"})

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -21,6 +22,9 @@ import (
 // private CA. It also returns the workstation's cache directory.
 func downloading(t *testing.T, f *testFleet, files map[string][]byte) (e *Executor, cache string) {
 	t.Helper()
+	if _, err := exec.LookPath("curl"); err != nil {
+		t.Skip(err)
+	}
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		content, ok := files[r.URL.Path[1:]]
 		if !ok {
@@ -48,7 +52,7 @@ func downloading(t *testing.T, f *testFleet, files map[string][]byte) (e *Execut
 }
 
 func TestWorkstationDoesNotFetchWhatHostsDownload(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	const wanted, archived = "registry.k8s.io/kube-scheduler:v1", "registry.k8s.io/kube-scheduler-amd64:v1"
 	digest := "sha256:" + resource.SHA256([]byte("manifest"))
 	list := fmt.Sprintf("[{\"Config\": \"%s.json\",\n\"RepoTags\": [%q]}]\n", resource.SHA256([]byte("config")), archived)
@@ -84,7 +88,7 @@ func TestWorkstationDoesNotFetchWhatHostsDownload(t *testing.T) {
 }
 
 func TestHostsDownloadRefusesMissingAndAlteredFiles(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	for want, files := range map[string]map[string][]byte{"404": nil, "SHA-256 is": {"example.org/kubelet": []byte("altered")}} {
 		f := newFleet(t, fleet.Options{}, "shaolin")
 		binary := f.hosts["shaolin"].path("/usr/bin/kubelet")

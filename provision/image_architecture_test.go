@@ -9,7 +9,7 @@ import (
 )
 
 func TestImageOfAnotherArchitecture(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	const location = "example.org/app.tar"
 	for stderr, want := range map[string]string{
 		"ctr: image might be filtered out": "the archive has no image for linux/amd64",

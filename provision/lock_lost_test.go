@@ -21,6 +21,7 @@ import (
 // A host releases its lock when the SSH connection is lost. If no other run takes the lock in the
 // meantime, this run reconnects, takes the lock again and continues.
 func TestLockIsReacquired(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	path := f.directory(t, "shaolin")
 	delta := f.survey(t)
@@ -40,6 +41,7 @@ func TestLockIsReacquired(t *testing.T) {
 // During a network outage, Connect does not fail at once. It waits while kinstall is still trying
 // to take the host's lock again. Health checks rely on this wait to survive a short outage.
 func TestConnectWaitsForTheLock(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -66,6 +68,7 @@ func TestConnectWaitsForTheLock(t *testing.T) {
 }
 
 func TestLockIsNotReacquired(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name, reason string
 		patience     time.Duration
@@ -101,6 +104,7 @@ func TestLockIsNotReacquired(t *testing.T) {
 // A run that no longer holds the locks of a majority of the control-plane nodes must stop writing
 // to all hosts, because another run may now hold the majority.
 func TestMajorityLost(t *testing.T) {
+	t.Parallel()
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "wudang": inventory.RoleMaster, "emei": inventory.RoleMaster})
 	f.lockAll(t)
@@ -131,7 +135,7 @@ func TestMajorityLost(t *testing.T) {
 }
 
 func TestLockLost(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
 	for _, h := range f.hosts {

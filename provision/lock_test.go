@@ -71,7 +71,7 @@ func (f *testFleet) roles(roles map[string]string) {
 // directory's path. The step does not need root.
 func (f *testFleet) directory(t *testing.T, host string) string {
 	path := f.hosts[host].path("/etc/made")
-	f.step(host, resource.Directory{Path: path, Ownership: self(t, 0o755)})
+	f.step(host, resource.Directory{Path: path, Ownership: byRoot(0o755)})
 	return path
 }
 
@@ -85,6 +85,7 @@ func absent(t *testing.T, path string) {
 // Two runs can't hold locks at the same time even if they change different hosts, because both
 // would change the same cluster.
 func TestLockOfDisjointHosts(t *testing.T) {
+	t.Parallel()
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei", "huashan")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "emei": inventory.RoleEtcd})
 	free, err := f.Lock(t.Context(), []string{"wudang"}, "first")
@@ -115,6 +116,7 @@ func TestLockOfDisjointHosts(t *testing.T) {
 }
 
 func TestLockWithoutSomeControlPlaneNodes(t *testing.T) {
+	t.Parallel()
 	var said []string
 	f := newUnlockedFleet(t, fleet.Options{Log: func(text string) { said = append(said, text) }}, "shaolin", "wudang", "emei", "huashan")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "wudang": inventory.RoleMaster, "emei": inventory.RoleMaster})
@@ -142,6 +144,7 @@ func TestLockWithoutSomeControlPlaneNodes(t *testing.T) {
 }
 
 func TestLockTimeout(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	_, err := f.other(t, fleet.Options{LockTimeout: time.Millisecond}).Lock(t.Context(), []string{"shaolin"}, "second")
 	var locked *ssh.LockedError
@@ -177,6 +180,7 @@ func TestLockTimeout(t *testing.T) {
 }
 
 func TestLockTimeoutInterrupted(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	ctx, cancel := context.WithCancel(t.Context())
 	patient := f.other(t, fleet.Options{LockTimeout: time.Hour, Log: func(string) { cancel() }})
@@ -188,9 +192,8 @@ func TestLockTimeoutInterrupted(t *testing.T) {
 // kinstall never writes to a host that it could not lock, even if the host becomes reachable in
 // time for the plan to read it.
 func TestNotLockedIsNotWritten(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	t.Parallel()
+	needLab(t)
 	for _, c := range []struct {
 		name, reason string
 		break_, fix  func(t *testing.T, h *testHost)
@@ -261,6 +264,7 @@ func TestNotLockedIsNotWritten(t *testing.T) {
 
 // Without any lock, nothing is written at all.
 func TestNothingIsWrittenWithoutLocks(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	path := f.directory(t, "shaolin")
 	delta := f.survey(t)
@@ -276,6 +280,7 @@ func TestNothingIsWrittenWithoutLocks(t *testing.T) {
 // login problems. They are a likely cause, because a first apply is often the first contact with a
 // host.
 func TestNoMajorityHint(t *testing.T) {
+	t.Parallel()
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster})
 	if err := os.WriteFile(f.hosts["shaolin"].KnownHosts, nil, 0o600); err != nil {
@@ -291,6 +296,7 @@ func TestNoMajorityHint(t *testing.T) {
 
 // If several runs start at the same time, one of them gets all locks.
 func TestLockAtTheSameTime(t *testing.T) {
+	t.Parallel()
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "wudang": inventory.RoleMaster, "emei": inventory.RoleMaster})
 	const runs = 4

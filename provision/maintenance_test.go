@@ -27,6 +27,7 @@ import (
 // TestMaintenanceWithAPIServer tests the reading of workloads, and the waits for them. The tests
 // write the status of pods and nodes themselves, because the cluster has no kubelet.
 func TestMaintenanceWithAPIServer(t *testing.T) {
+	t.Parallel()
 	w := newAddonWorld(t)
 	for _, c := range []addonCase{
 		{"the placement has the constraints of a pod", placementOfPods},

@@ -69,10 +69,8 @@ func mirrored(t *testing.T, hosts int, meanwhile func()) (uploads, warnings int3
 }
 
 func TestMirrorHosts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	needRoot(t)
+	t.Parallel()
+	needLab(t)
 	withoutKey := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	uploads, warnings := mirrored(t, 20, func() {
 		if _, err := withoutKey.Get("https://" + mirrorAddress.String() + "/" + resource.SHA256([]byte("ETCD"))); err == nil {
@@ -98,7 +96,7 @@ func TestMirrorHosts(t *testing.T) {
 
 // Each failed download takes half a minute if a firewall drops the packets, and the hosts try in turn.
 func TestMirrorIsGivenUpAfterThreeFailures(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	names := []string{"host0", "host1", "host2", "host3", "host4", "host5"}
 	f := newFleet(t, fleet.Options{Log: func(string) {}}, names...)
 	f.inventory.Artifacts.MirrorHosts = names[:1]

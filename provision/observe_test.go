@@ -40,6 +40,7 @@ func tree(t *testing.T, dir string) map[string]string {
 // and changes nothing. kinstall opens extra SSH sessions to test sshd's MaxSessions limit, but they
 // run no command and are not counted.
 func TestObserveTakesOneConnectionAndOneExecAHost(t *testing.T) {
+	t.Parallel()
 	var names []string
 	for i := range 30 {
 		names = append(names, fmt.Sprintf("host-%02d", i))
@@ -49,7 +50,7 @@ func TestObserveTakesOneConnectionAndOneExecAHost(t *testing.T) {
 	for _, name := range names {
 		h := f.hosts[name]
 		h.file(t, "/etc/there", "as it should be\n")
-		f.step(name, resource.File{Path: h.path("/etc/there"), Content: "as it should be\n", Ownership: self(t, 0o644)})
+		f.step(name, resource.File{Path: h.path("/etc/there"), Content: "as it should be\n", Ownership: byRoot(0o644)})
 		for i := range 20 {
 			f.step(name, resource.File{Path: h.path(fmt.Sprintf("/etc/missing-%d", i)), Content: "x"})
 		}
@@ -122,6 +123,7 @@ func (r *replay) serve(_ string, stdout, _ io.Writer) (int, bool) {
 }
 
 func TestObserveManyHosts(t *testing.T) {
+	t.Parallel()
 	const parallelism = 16
 	var names []string
 	for i := range 200 {
@@ -173,6 +175,7 @@ func TestObserveManyHosts(t *testing.T) {
 
 // An unreachable host is reported, and the others are still observed.
 func TestObserveNamesUnreachableHosts(t *testing.T) {
+	t.Parallel()
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang")
 	for name, h := range f.hosts {
 		f.step(name, resource.File{Path: h.path("/etc/x"), Content: "x"})
@@ -198,6 +201,7 @@ func TestObserveNamesUnreachableHosts(t *testing.T) {
 // If a host's output is truncated, reading the host fails. A missing answer must never be taken to
 // mean that a file is absent.
 func TestObserveRefusesHalfAnAnswer(t *testing.T) {
+	t.Parallel()
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	f.step("shaolin", resource.File{Path: h.path("/etc/x"), Content: "x"})
@@ -217,6 +221,7 @@ func TestObserveRefusesHalfAnAnswer(t *testing.T) {
 // A plan that is limited to some hosts still reads the state of every etcd host, once each. If an
 // etcd host has no data and etcd does not answer, the plan reads all hosts.
 func TestObserveQueriesMembersLeftOut(t *testing.T) {
+	t.Parallel()
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "huashan", "hengshan")
 	for i := range 2 {
 		f.inventory.Hosts[i].Roles = []string{inventory.RoleEtcd}

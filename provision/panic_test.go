@@ -23,6 +23,7 @@ func (faulty) Issue(context.Context, resource.Certificate) (certificate, key []b
 
 // A panic fails only its own step. Other steps continue.
 func TestApplySurvivesAPanic(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	fakes(f)
 	bad := f.step("shaolin", resource.Certificate{Path: "/test/bad.crt", Authority: plan.AuthorityEtcd, CommonName: "bad"})
@@ -55,6 +56,7 @@ func TestApplySurvivesAPanic(t *testing.T) {
 
 // A panic in the final health check is an error with a stack trace.
 func TestPanicsOutsideSteps(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	fakes(f)
 	e := f.executor()

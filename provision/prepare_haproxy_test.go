@@ -26,6 +26,7 @@ func (r bundledReleases) Packages(context.Context, string) (string, error) { ret
 
 // A running cluster gets the etcd proxy only if its hosts can get HAProxy.
 func TestEtcdProxyNeedsItsPackage(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct{ bundled, apt, refusal string }{
 		"an old bundle":  {"./nginx_1.22.1-9_amd64.deb", "true", "the bundle does not have it"},
 		"a new bundle":   {"./haproxy_2.6.12-1_amd64.deb", "false", ""},

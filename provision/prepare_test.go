@@ -45,6 +45,7 @@ func wantUntouched(t *testing.T, f *testFleet, e *Executor, delta *plan.Delta, p
 }
 
 func TestApplyChecksWriteAccessFirst(t *testing.T) {
+	t.Parallel()
 	// Even root can't create files in this directory.
 	const readOnly = "/proc/self"
 	for name, r := range map[string]resource.Resource{
@@ -84,6 +85,7 @@ func TestCheckWritableDir(t *testing.T) {
 // If release files can't be downloaded, the apply fails before its first step, and the error names
 // each of these files.
 func TestApplyFetchesFirst(t *testing.T) {
+	t.Parallel()
 	releases := &localReleases{files: map[string]string{}}
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	here := releases.release(t, "example.org/here", []byte("HERE"))
@@ -109,6 +111,7 @@ func TestApplyFetchesFirst(t *testing.T) {
 
 // Hosts with too little disk space are reported before anything is uploaded.
 func TestApplyChecksDiskSpace(t *testing.T) {
+	t.Parallel()
 	releases := &localReleases{files: map[string]string{}}
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang", "emei", "huashan")
 	big := releases.release(t, "example.org/big", make([]byte, 3<<20))
@@ -137,6 +140,7 @@ func TestApplyChecksDiskSpace(t *testing.T) {
 
 // A cancellation during a fetch is reported as an interrupt, not as a failure.
 func TestApplyInterruptedWhileFetching(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	s := fakes(f)
 	f.step("shaolin", named("a"))
@@ -164,6 +168,7 @@ func (c interruptedReleases) Fetch(ctx context.Context, _, _ string, progress fu
 // If the inventory's lock file (lab.lock.hcl) has changed since the plan, the apply changes no
 // host.
 func TestNoChangesWithoutTheLockFile(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	s := fakes(f)
 	path := filepath.Join(t.TempDir(), "lab.lock.hcl")
@@ -191,6 +196,7 @@ func (silentSigner) ClientTLS(ca, _ string, _ []string, _ time.Duration) (*tls.C
 
 // A broken signer is detected before any host is changed.
 func TestApplyChecksSignersFirst(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", named("a"))
 	f.inventory.PKI.Signers = []*inventory.Signer{{Kind: inventory.SignerCommand, Authorities: []string{plan.AuthorityEtcd}}}

@@ -21,6 +21,7 @@ import (
 // A Rehearsal previews the scripts of a plan. The previewed scripts must be the scripts that hosts
 // run.
 func TestRehearsedScriptsMatchTheRealOnes(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	var mu sync.Mutex
 	ran := ""
@@ -113,6 +114,7 @@ func TestRehearseAllSteps(t *testing.T) {
 // A preview hides even the digest of a secret, because the digest of a short secret could reveal
 // it.
 func TestRehearsedKeepsSecrets(t *testing.T) {
+	t.Parallel()
 	const secret = "open sesame\n"
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", resource.File{Path: "/etc/token", Content: secret})
@@ -130,6 +132,7 @@ func TestRehearsedKeepsSecrets(t *testing.T) {
 
 // A deferred step shows the scripts that it may run.
 func TestRehearsedWhenDeferred(t *testing.T) {
+	t.Parallel()
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", resource.Image{Reference: "registry.k8s.io/pause:3.10.1"})
 	f.step("shaolin", resource.ServingCertificate{})
@@ -148,6 +151,7 @@ func TestRehearsedWhenDeferred(t *testing.T) {
 // If a step's next script depends on the host's answer to an earlier script, the preview can't show
 // that script and says so.
 func TestRehearsalStopsAtAHostResponse(t *testing.T) {
+	t.Parallel()
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.step("shaolin", resource.Joined{File: "/etc/kubernetes/bootstrap.conf"})
 	item := plan.Item{Step: &f.steps[0], Change: &resource.Change{Action: resource.Create}}

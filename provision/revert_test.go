@@ -111,7 +111,7 @@ const ipForward = "/proc/sys/net/ipv4/ip_forward"
 var forwards = resource.Sysctl{Key: "net.ipv4.ip_forward", Value: "1"}
 
 func TestRevertibleStepIsConfirmedOverANewConnection(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{ConfirmTimeout: time.Minute}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
@@ -145,6 +145,7 @@ func TestRevertibleStepIsConfirmedOverANewConnection(t *testing.T) {
 // Concurrent steps with automatic rollback share one rollback session, so the host starts only one
 // timer.
 func TestRevertibleStepsShareASession(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
@@ -161,17 +162,15 @@ func TestRevertibleStepsShareASession(t *testing.T) {
 }
 
 func TestHostThatIsCutOffUndoesItself(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	needRoot(t)
+	t.Parallel()
+	needLab(t)
 	f := newFleet(t, fleet.Options{ConfirmTimeout: 2 * time.Second}, "shaolin", "wudang")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
 	h.cutOff(t, "ip_forward'")
 	bad := f.step("shaolin", forwards)
 	after := f.step("shaolin", resource.File{Path: h.path("/etc/after"), Content: "x"}, bad)
-	other := f.step("wudang", resource.Directory{Path: f.hosts["wudang"].path("/other"), Ownership: self(t, 0o755)})
+	other := f.step("wudang", resource.Directory{Path: f.hosts["wudang"].path("/other"), Ownership: byRoot(0o755)})
 	report, err := f.executor().Apply(t.Context(), f.everything(t))
 
 	if diff := cmp.Diff(map[plan.StepID]EventKind{bad: Failed, after: Skipped, other: Finished}, outcomes(report)); diff != "" {
@@ -200,10 +199,8 @@ func TestHostThatIsCutOffUndoesItself(t *testing.T) {
 // After a connection loss, a step's script is sent again. It must not start if its rollback session
 // has expired in the meantime, because nothing would then roll back its change.
 func TestRevertibleStepThatArrivesTooLate(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	needRoot(t)
+	t.Parallel()
+	needLab(t)
 	f := newFleet(t, fleet.Options{ConfirmTimeout: time.Second}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
@@ -236,10 +233,8 @@ func TestRevertibleStepThatArrivesTooLate(t *testing.T) {
 // The automatic rollback of a unit also restores the unit's files, although earlier steps wrote
 // them.
 func TestUndoneUnitGetsItsFilesBack(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	needRoot(t)
+	t.Parallel()
+	needLab(t)
 	f := newFleet(t, fleet.Options{ConfirmTimeout: 2 * time.Second}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
@@ -274,10 +269,8 @@ func TestUndoneUnitGetsItsFilesBack(t *testing.T) {
 // A step may take longer than the confirmation timeout without being rolled back, because kinstall
 // extends the rollback timer while the step runs.
 func TestLongRevertibleStepPutsTheHostOff(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	needRoot(t)
+	t.Parallel()
+	needLab(t)
 	f := newFleet(t, fleet.Options{ConfirmTimeout: 2 * time.Second}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
@@ -331,10 +324,8 @@ func (f *testFleet) crashUnconfirmed(t *testing.T, timeout time.Duration) {
 // If kinstall crashes before it confirms a change, and no other run connects in time, the host
 // rolls the change back.
 func TestCrashBeforeConfirming(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	needRoot(t)
+	t.Parallel()
+	needLab(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	f.crashUnconfirmed(t, 2*time.Second)
@@ -355,7 +346,7 @@ func TestCrashBeforeConfirming(t *testing.T) {
 // still reachable. The new run therefore confirms the crashed run's change and continues from
 // there.
 func TestNextRunConfirms(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	f.crashUnconfirmed(t, time.Minute)
@@ -377,7 +368,7 @@ func TestNextRunConfirms(t *testing.T) {
 // Confirming during apply would not be enough: a plan without changes runs no step, so the host
 // would still roll back.
 func TestNextRunConfirmsBeforeItObserves(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	f.crashUnconfirmed(t, time.Minute)
@@ -394,7 +385,7 @@ func TestNextRunConfirmsBeforeItObserves(t *testing.T) {
 // that holds that lock may still be running, and may have just broken SSH access to another host.
 // That host must still be able to roll back.
 func TestRefusedRunConfirmsNothing(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	f.crashUnconfirmed(t, time.Minute)
 	active := fleet.New(f.inventory, f.authorities, fleet.Options{})
@@ -417,7 +408,7 @@ func TestRefusedRunConfirmsNothing(t *testing.T) {
 // confirms a change of that unit, it deletes these copies, even if the files needed no change.
 // Otherwise a later rollback could restore the outdated copies.
 func TestConfirmedUnitDiscardsFileCopiesOfAnEarlierRun(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.revertible(t)
@@ -439,7 +430,7 @@ func TestConfirmedUnitDiscardsFileCopiesOfAnEarlierRun(t *testing.T) {
 }
 
 func TestStepWithoutRollbackIsNotStarted(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.revertible(t)

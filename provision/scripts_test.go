@@ -18,6 +18,7 @@ import (
 // Every script that changes a host checks the lock first, and refuses to run if another run has
 // taken the lock.
 func TestFencedWrite(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	path := f.directory(t, "shaolin")
@@ -50,9 +51,8 @@ func TestFencedWrite(t *testing.T) {
 // A script that was running when the connection broke is not run again. Its result is read from the
 // host.
 func TestConnectionLostDuringAChange(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	t.Parallel()
+	needLab(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h, m := f.hosts["shaolin"], f.Machines["shaolin"]
 	question, _, _ := strings.Cut(new(ssh.Lock).Outcome("", false), "\n")
@@ -101,9 +101,8 @@ func TestConnectionLostDuringAChange(t *testing.T) {
 // If the connection breaks while a script's standard input is being sent, the script must not run
 // with the truncated input.
 func TestConnectionLostWithInput(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	t.Parallel()
+	needLab(t)
 	f := newFleet(t, fleet.Options{KeepAlive: 500 * time.Millisecond}, "shaolin")
 	h, m := f.hosts["shaolin"], f.Machines["shaolin"]
 	path := h.path("/written")
@@ -131,9 +130,8 @@ func TestConnectionLostWithInput(t *testing.T) {
 
 // A script that never arrived is sent again.
 func TestConnectionLostBeforeAChange(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	t.Parallel()
+	needLab(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h, m := f.hosts["shaolin"], f.Machines["shaolin"]
 	path := h.path("/made")
@@ -165,9 +163,8 @@ func TestConnectionLostBeforeAChange(t *testing.T) {
 // kinstall gets a script's output even if the connection is lost. This holds for scripts that
 // change the host, which can't be run again, and for read-only scripts.
 func TestConnectionLostWithOutput(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	t.Parallel()
+	needLab(t)
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h, m := f.hosts["shaolin"], f.Machines["shaolin"]
 	h.DropAfterOutput(0)

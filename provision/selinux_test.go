@@ -39,11 +39,12 @@ esac
 // rules that a custom data directory and a load balancer need. It skips booleans that are already
 // on, or that the host's policy does not have.
 func TestSELinuxStaysEnforcing(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]
 	h.selinux(t)
 	file, data := h.path("/etc/nginx/stream.d/kinstall.conf"), h.path("/data/etcd")
-	own := self(t, 0o640)
+	own := byRoot(0o640)
 	first := f.step("emei", resource.File{Path: file, Content: "stream", Ownership: own})
 	second := f.step("emei", resource.Directory{Path: data, Ownership: own, Unit: "etcd.service", Like: "/var/lib/etcd"}, first)
 	f.step("emei", resource.Unit{Name: "nginx.service", Allowed: resource.Allowed{
@@ -67,6 +68,7 @@ func TestSELinuxStaysEnforcing(t *testing.T) {
 // Installing the SELinux policy for containers also relabels the binaries that were installed
 // before that policy.
 func TestPolicyInstallationRelabelsBinaries(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "emei")
 	f.step("emei", resource.Package{Name: "kmod"})
 	delta := f.everything(t)
@@ -83,6 +85,7 @@ func TestPolicyInstallationRelabelsBinaries(t *testing.T) {
 
 // A failed start and a wait that times out both name the service's denial.
 func TestDenialIsReported(t *testing.T) {
+	t.Parallel()
 	const want = "SELinux denied name_bind on port 8443 (http_port_t) for haproxy (haproxy_t)"
 	f := newFleet(t, fleet.Options{}, "emei")
 	h := f.hosts["emei"]

@@ -21,9 +21,8 @@ import (
 // `kinstall explain` records for the creation, change and removal of each step of many inventories.
 // TestShellcheckStrings in internal/shelltest checks the parts of the other scripts.
 func TestShellcheck(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	t.Parallel()
+	needLab(t)
 	if _, err := exec.LookPath("shellcheck"); err != nil {
 		t.Skip(err)
 	}

@@ -15,10 +15,11 @@ import (
 // When an unreachable host is skipped, the other hosts are still changed. This includes their steps
 // that would normally wait for the skipped host.
 func TestSkipUnreachable(t *testing.T) {
+	t.Parallel()
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei", "huashan")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "wudang": inventory.RoleMaster, "emei": inventory.RoleMaster, "huashan": inventory.RoleWorker})
 	made, away := f.directory(t, "shaolin"), f.directory(t, "huashan")
-	waiting := resource.Directory{Path: f.hosts["wudang"].path("/etc/waiting"), Ownership: self(t, 0o755)}
+	waiting := resource.Directory{Path: f.hosts["wudang"].path("/etc/waiting"), Ownership: byRoot(0o755)}
 	f.step("wudang", waiting, f.steps[1].ID())
 	f.hosts["huashan"].Close()
 	release, err := f.Lock(t.Context(), []string{"shaolin", "wudang", "emei", "huashan"}, "test")

@@ -14,7 +14,7 @@ import (
 )
 
 func TestSnapshotOfTheLatestMember(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	revisions := map[string]int{"shaolin": 70, "wudang": 71, "emei": 0} // etcd revision in each host's database; 0 means that the database can't be read
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei")
 	f.inventory.Etcd.DataDir = "/etc/kubernetes/etcd" // each test host maps this path to its own directory; see testHost.serve

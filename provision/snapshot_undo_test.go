@@ -48,7 +48,7 @@ func etcdData(t *testing.T, directory string, cluster uint64, revision int, name
 // old data to a directory that is named after the new cluster ID, so etcd's current cluster ID
 // identifies the right directory.
 func TestSnapshotBeforeARestore(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	const older, first, second, third = 0xa, 0xb, 0xc, 0xd // cluster IDs, oldest first
 	type data struct {
 		cluster  uint64
@@ -131,6 +131,7 @@ func TestSnapshotBeforeARestore(t *testing.T) {
 // Undoing a restore fails if an etcd host is unreachable, because that host may have newer data
 // than the other hosts.
 func TestSnapshotBeforeARestoreWithoutAMember(t *testing.T) {
+	t.Parallel()
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin")
 	f.inventory.Hosts[0].Roles = []string{inventory.RoleEtcd}
 	f.hosts["shaolin"].Close()

@@ -36,7 +36,7 @@ func (r *failingReleases) Fetch(ctx context.Context, location, sha256 string, pr
 // An upgrade transfers the binaries to all hosts before it updates any service. If a transfer
 // fails, no service is updated.
 func TestUpgradesAreStagedFirst(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	for _, c := range []struct {
 		name    string
 		missing string // location of the file whose transfer fails
@@ -111,11 +111,11 @@ func TestUpgradesAreStagedFirst(t *testing.T) {
 // run first repairs the load balancer's configuration. It then removes the server again during the
 // server's rolling update, as usual.
 func TestRollingUpdateDrainsARepairedBalancer(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin", "emei")
 	balancer, h := f.hosts["emei"], f.hosts["shaolin"]
 	balancer.program(t, "systemctl", systemctl)
-	with := resource.File{Path: balancer.path("/etc/upstreams"), Content: "shaolin\nwudang\n", Ownership: self(t, 0o640)}
+	with := resource.File{Path: balancer.path("/etc/upstreams"), Content: "shaolin\nwudang\n", Ownership: byRoot(0o640)}
 	manifest := plan.ManifestDirectory + "/kube-apiserver.yaml"
 	if err := errors.Join(os.WriteFile(with.Path, []byte("wudang\n"), 0o640), os.WriteFile(h.path(manifest), []byte("good\n"), 0o600)); err != nil {
 		t.Fatal(err)

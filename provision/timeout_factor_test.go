@@ -34,7 +34,7 @@ func TestTimeoutFactorMultipliesDefaultsButNotFlags(t *testing.T) {
 }
 
 func TestTimeoutFactorReachesScripts(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	f.Inventory.Cluster.TimeoutFactor = 3
 	m, err := f.Connect(t.Context(), "shaolin")

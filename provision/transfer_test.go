@@ -33,7 +33,7 @@ func (f readerFunc) Read([]byte) (int, error) { f(); return 0, io.EOF }
 
 // A snapshot's upload resumes after a reconnect, although its source can't seek.
 func TestUploadResumesAfterAReconnect(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	t.Cleanup(func() { f.DiscardUploads(true) })
@@ -76,7 +76,8 @@ func TestUploadResumesAfterAReconnect(t *testing.T) {
 // A failed apply leaves a partly uploaded file on the host. The next apply resumes that upload, or
 // removes the file if it is no longer needed.
 func TestPartialUploadsBetweenApplies(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
+	needLab(t)
 	content := make([]byte, 9<<20)
 	rand.Read(content)
 	for _, wanted := range []bool{true, false} {
@@ -95,7 +96,7 @@ func TestPartialUploadsBetweenApplies(t *testing.T) {
 			}
 
 			f.steps = nil
-			f.step("shaolin", resource.File{Path: "/dev/null/file", Ownership: self(t, 0o600)})
+			f.step("shaolin", resource.File{Path: "/dev/null/file", Ownership: byRoot(0o600)})
 			if _, err := f.executor().Apply(t.Context(), f.everything(t)); err == nil {
 				t.Fatal("the first apply succeeded")
 			}
@@ -132,7 +133,7 @@ func TestPartialUploadsBetweenApplies(t *testing.T) {
 }
 
 func TestImageOnTheHostIsNotUploaded(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	const reference = "registry.k8s.io/pause:3.10"
 	id := resource.SHA256([]byte("{}"))
 	var b bytes.Buffer

@@ -79,6 +79,7 @@ func turnOf(delta *plan.Delta, i int) *plan.Turn {
 }
 
 func TestRollingUpdatesAreSequentialInARunningCluster(t *testing.T) {
+	t.Parallel()
 	for name, running := range map[string]bool{"first bring-up": false, "running cluster": true} {
 		t.Run(name, func(t *testing.T) {
 			hosts := []string{"shaolin", "wudang", "emei"}
@@ -130,6 +131,7 @@ func TestRollingUpdatesAreSequentialInARunningCluster(t *testing.T) {
 // If the cluster is too unhealthy to tolerate the downtime of one instance of a service, the
 // rolling update changes no instance.
 func TestRollingUpdateDoesNotChangeAnUnhealthyCluster(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
 	first := f.add(plan.Step{Host: "shaolin", Resource: named("a"), Rollout: &plan.Rollout{Group: "etcd"}})
@@ -156,6 +158,7 @@ func TestRollingUpdateDoesNotChangeAnUnhealthyCluster(t *testing.T) {
 // After an interrupt, a rolling update finishes on the current host and does not continue with the
 // next host.
 func TestRollingUpdateInterrupted(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
 	s := fakes(f)
 	began, release := s.block("a")
@@ -191,6 +194,7 @@ func TestRollingUpdateInterrupted(t *testing.T) {
 // If a service is restarted with unchanged files and then fails, its rollback has no files to
 // restore. The error must not mention any file.
 func TestRollBackWithoutFiles(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	fakes(f)
 	f.add(plan.Step{Host: "shaolin", Resource: named("a"), Rollout: &plan.Rollout{Group: "etcd"}})
@@ -252,7 +256,7 @@ func (h *testHost) journal(t *testing.T) []string {
 // changed by rolling updates.
 func (f *testFleet) member(t *testing.T, host, content string) (config resource.File, unit plan.StepID) {
 	t.Helper()
-	config = resource.File{Path: f.hosts[host].path("/etc/member.env"), Content: content, Ownership: self(t, 0o640)}
+	config = resource.File{Path: f.hosts[host].path("/etc/member.env"), Content: content, Ownership: byRoot(0o640)}
 	written := f.step(host, config)
 	return config, f.add(plan.Step{Host: host,
 		Resource: resource.Unit{Name: "member.service", Inputs: []resource.Input{config}, NoBlock: true},
@@ -263,7 +267,7 @@ func (f *testFleet) member(t *testing.T, host, content string) (config resource.
 // A rolling update writes a unit's configuration file. If the unit then fails its health check, the
 // previous file is restored and the host's state file does not record the change.
 func TestFailedUpdateRollsBackAUnitsFiles(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	hosts := []string{"shaolin", "wudang"}
 	f := newFleet(t, fleet.Options{}, hosts...)
 	for _, host := range hosts {
@@ -385,7 +389,7 @@ func TestFailedUpdateRollsBackAUnitsFiles(t *testing.T) {
 // file then does not record the change. The next run checks the service, and rolls it back if it is
 // unhealthy.
 func TestRollBackAcrossRuns(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", systemctl)
@@ -453,7 +457,7 @@ func TestRollBackAcrossRuns(t *testing.T) {
 }
 
 func TestFailedUpdateRollsBackAManifest(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	for _, c := range []struct {
 		name    string
 		recover bool
@@ -505,7 +509,7 @@ func TestFailedUpdateRollsBackAManifest(t *testing.T) {
 // If someone else has changed a file since the plan, a rolling update does not overwrite the file,
 // and no rollback replaces it.
 func TestRollingUpdateKeepsAFileChangedSincePlan(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	manifest := plan.ManifestDirectory + "/kube-apiserver.yaml"
@@ -534,13 +538,13 @@ func TestRollingUpdateKeepsAFileChangedSincePlan(t *testing.T) {
 // A server is removed from the load balancer during its rolling update. It is added back
 // afterwards, whether the update succeeds or fails.
 func TestRollingUpdateDrainsTheBalancers(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	for name, works := range map[string]error{"it works": nil, "it does not": errors.New("no answer")} {
 		t.Run(name, func(t *testing.T) {
 			f := newFleet(t, fleet.Options{}, "shaolin", "emei")
 			balancer, h := f.hosts["emei"], f.hosts["shaolin"]
 			balancer.program(t, "systemctl", systemctl)
-			with := resource.File{Path: balancer.path("/etc/upstreams"), Content: "shaolin\nwudang\n", Ownership: self(t, 0o640)}
+			with := resource.File{Path: balancer.path("/etc/upstreams"), Content: "shaolin\nwudang\n", Ownership: byRoot(0o640)}
 			if err := os.WriteFile(with.Path, []byte(with.Content), 0o640); err != nil {
 				t.Fatal(err)
 			}
@@ -607,7 +611,7 @@ func TestKeepsProcess(t *testing.T) {
 // A host's backup of a file may be older than the last version that passed a health check. If the
 // current file is that last good version, a rollback must keep it and ignore the backup.
 func TestRollbackKeepsTheLastGoodFile(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	file := h.path("/etc/member.env")
@@ -642,14 +646,14 @@ func TestRollbackKeepsTheLastGoodFile(t *testing.T) {
 // If a rolling update fails to write one of a service's files, the files that it has already
 // written are restored. The service is not restarted.
 func TestRollBackOfAnUnstartedMember(t *testing.T) {
-	needRoot(t)
+	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
 	h.program(t, "systemctl", systemctl)
 	member := func(content string) {
 		f.steps = nil
-		first := resource.File{Path: h.path("/etc/member.env"), Content: content, Ownership: self(t, 0o640)}
-		second := resource.File{Path: h.path("/etc/other.env"), Content: content, Ownership: self(t, 0o640)}
+		first := resource.File{Path: h.path("/etc/member.env"), Content: content, Ownership: byRoot(0o640)}
+		second := resource.File{Path: h.path("/etc/other.env"), Content: content, Ownership: byRoot(0o640)}
 		after := []plan.StepID{f.step("shaolin", first), f.step("shaolin", second)}
 		f.add(plan.Step{Host: "shaolin", After: after, Rollout: &plan.Rollout{Group: "etcd"},
 			Resource: resource.Unit{Name: "member.service", Inputs: []resource.Input{first, second}, NoBlock: true}})

@@ -21,10 +21,12 @@ jobs:
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: actions/setup-go@v5
         with: { go-version-file: go.mod }
-      # The tests run without root, so they can't install their programs.
+      # Some tests compare kinstall with other programs, if those are installed.
       - if: runner.os == 'Linux'
-        run: sudo make needs-test-short
-      - run: make test-short
+        run: sudo e2e/lab/install.sh unit lint
+      - run: make lint test
+      - if: runner.os == 'Linux'
+        run: KINSTALL_TESTS=lab go test -skip TestMakePackages ./packaging
       - if: runner.os == 'Linux'
         run: make compatibility
 

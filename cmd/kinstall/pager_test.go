@@ -22,8 +22,8 @@ func paged(t *testing.T, pager string) *testHarness {
 }
 
 func TestPager(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	const mark = `echo "paged with $LESS"; cat`
 	for _, s := range []struct {

@@ -39,7 +39,7 @@ func addonPieces() []piece {
 	}
 }
 
-// helmPiece builds helm from its Go module, so that "make test" needs no micromamba.
+// helmPiece builds helm from its Go module, so that the tests that use only helm need no micromamba.
 func helmPiece() piece {
 	const module = "helm.sh/helm/v4"
 	build := goModule{

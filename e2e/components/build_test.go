@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -77,6 +78,9 @@ func TestUpstreamVersion(t *testing.T) {
 
 // TestBuildOwnProgram builds an image from the source of a program without dependencies.
 func TestBuildOwnProgram(t *testing.T) {
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	var log bytes.Buffer
 	w := &workshop{dir: t.TempDir(), files: t.TempDir(), log: &log}
 	module := goModule{Main: "package main\n\nvar version = \"dev\"\n\nfunc main() { println(version) }\n",

@@ -33,11 +33,11 @@ func TestHostWithoutApt(t *testing.T) {
 	}
 }
 
-// Every test target first reports or installs its programs.
+// Every test target above the first level first reports or installs its programs.
 func TestTargetsInstallFirst(t *testing.T) {
 	makefile, err := os.ReadFile("../../Makefile")
 	must(t, err)
-	targets := regexp.MustCompile(`(?m)^(test[a-z-]*|bench|lint): (.*)## `).FindAllStringSubmatch(string(makefile), -1)
+	targets := regexp.MustCompile(`(?m)^(test-[a-z]+|bench|lint): (.*)## `).FindAllStringSubmatch(string(makefile), -1)
 	if len(targets) < 20 {
 		t.Fatalf("found only %d test targets", len(targets))
 	}
@@ -55,7 +55,7 @@ func TestInstallWithoutRoot(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+script+"\n"), 0o755))
 	}
 	for mode, fails := range map[string]bool{"": false, "required": true} {
-		cmd := exec.Command("./install.sh", "test")
+		cmd := exec.Command("./install.sh", "test-lab")
 		cmd.Env = []string{"PATH=" + dir, "KINSTALL_E2E=" + mode}
 		out, err := cmd.CombinedOutput()
 		said := string(out)

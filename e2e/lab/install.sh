@@ -50,30 +50,33 @@ haproxy             | haproxy             | unit                    | TestFailov
 socat               | socat               | unit                    | TestFailover*
 groff               | groff-base          | unit                    | the test of the manual page
 promtool            | promtool prometheus | unit                    | the test of the alert rules
-shellcheck          | shellcheck          | lint test test-short    | the check of shell scripts
-chromium            | chromium            | test                    | TestPage*, which need a browser
-vagrant             | vagrant             | test test-vm            | TestVagrantfile, TestVMVagrant
+shellcheck          | shellcheck          | lint test-lab           | the check of shell scripts
+chromium            | chromium            | test-lab pictures       | TestPage*, which need a browser
+aha                 | aha                 | pictures                | the picture of an apply
+tmux                | tmux                | pictures                | the picture of an apply
+vagrant             | vagrant             | test-lab test-vm        | TestVagrantfile, TestVMVagrant
 -                   | dnsmasq-base        | test-vm                 | TestVMVagrant
 -                   | libvirt-daemon      | test-vm                 | TestVMVagrant
 -                   | qemu-utils          | test-vm                 | TestVMVagrant
 -                   | vagrant-libvirt     | test-vm                 | TestVMVagrant
 docker-registry     | docker-registry     | test-access             | TestRegistryLogins
 strace              | strace              | e2e fault               | lab faults, TestStateDiagnoses
-gcc                 | gcc                 | cgo                     | tests of flannel and of the NVIDIA runtime
--                   | libc6-dev           | cgo                     | tests of flannel and of the NVIDIA runtime
+gcc                 | gcc                 | cgo                     | the race detector, and tests of flannel and of the NVIDIA runtime
+-                   | libc6-dev           | cgo                     | the race detector, and tests of flannel and of the NVIDIA runtime
 micromamba          | micromamba          | test-addons test-recipes | TestAddons, TestReadyAddons, TestRecipe*
 '
 
 # sets TARGET prints the sets of the table that a make target needs.
 sets() {
 	case $1 in
-	test-short | test-faults) echo unit ;;
+	test-faults) echo unit ;;
+	test-race) echo cgo ;;
 	test-fuzz | test-recipes) ;;
-	test) echo unit lab e2e ;;
+	test-lab) echo unit lab e2e ;;
 	test-vm) echo lab e2e vm arm64 ;;
 	test-newcomer) echo lab vm ;;
 	test-networks | test-addons | test-examples | test-operations | bench) echo lab e2e cgo ;;
-	test-all) echo unit lab e2e cgo test test-access test-addons ;;
+	test-all) echo unit lab e2e cgo test-lab test-access test-addons ;;
 	test-release) echo lab e2e vm arm64 test-vm ;;
 	test-*) echo lab e2e ;;
 	esac

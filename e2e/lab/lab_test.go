@@ -17,8 +17,8 @@ import (
 
 // TestLab boots two real machines in separate subnets.
 func TestLab(t *testing.T) {
-	if testing.Short() {
-		t.Skip("boots machines")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	l, err := Open(NameFor("lab-selftest", "."))
 	if err != nil {

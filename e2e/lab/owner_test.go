@@ -41,6 +41,9 @@ func TestOwnerOf(t *testing.T) {
 
 // Another checkout cannot take over a lab. The error gives the owner, the lab's age and a hint.
 func TestUpOfAnotherCheckout(t *testing.T) {
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	l, err := Open(NameFor("lab-ownertest", "."))
 	must(t, err)
 	if err := l.Supported(); err != nil {

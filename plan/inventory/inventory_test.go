@@ -431,8 +431,8 @@ func TestUnusableInventoryFiles(t *testing.T) {
 
 // The printed diagnostics stay short, however large or broken the inventory is.
 func TestDiagnosticsAreBounded(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	wide := []byte("\xff\xfe")
 	for _, r := range string(Starter()) {

@@ -29,12 +29,15 @@ import (
 // or fails with KINSTALL_E2E=required.
 func chromium(t *testing.T) context.Context {
 	t.Helper()
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	path, err := exec.LookPath("chromium")
 	if err != nil {
 		if os.Getenv("KINSTALL_E2E") == "required" {
 			t.Fatal(err)
 		}
-		t.Skip("chromium is not installed; run: sudo make needs-test")
+		t.Skip("chromium is not installed; run: sudo make needs-test-lab")
 	}
 	// Avoid t.TempDir, because its cleanup fails if the browser is still writing.
 	profile, err := os.MkdirTemp("", "kinstall-page-")
@@ -218,9 +221,6 @@ func (b *tab) picture(name string) {
 
 // TestPage clicks through pages in a browser.
 func TestPage(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
 	browser := chromium(t)
 	for _, c := range []struct {
 		name string

@@ -3,6 +3,7 @@ package rollout
 import (
 	"errors"
 	"fmt"
+	"os"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -31,8 +32,8 @@ type modelled struct {
 
 // TestRolloutGuarantees injects random failures and checks the guarantees in the package comment.
 func TestRolloutGuarantees(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		w := &world{t: t, members: map[string]*modelled{}, groups: map[string]Group{}, failed: map[string]bool{}, proven: map[string]bool{}}

@@ -8,6 +8,9 @@ import (
 )
 
 func TestStaleRulesScript(t *testing.T) {
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	if _, err := exec.LookPath("iptables-legacy"); err != nil || os.Getuid() != 0 {
 		t.Skip("needs root and both iptables backends")
 	}

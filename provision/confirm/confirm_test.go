@@ -495,6 +495,9 @@ func TestBootRestoresOnlyFiles(t *testing.T) {
 
 // This test uses a real network namespace, with routes as the kernel and iproute2 report them.
 func TestNetworkRollbackInARealKernel(t *testing.T) {
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	if os.Getuid() != 0 {
 		t.Skip("only root has network namespaces")
 	}

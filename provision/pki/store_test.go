@@ -317,8 +317,8 @@ func TestConcurrentCreate(t *testing.T) {
 // If a process is killed while it writes a CA's key and certificate, the next Open leaves either
 // both files or neither. No temporary file remains.
 func TestKilledWhileAPairIsWritten(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	for name, c := range map[string]struct {
 		files map[string]string // maps names in the directory to their temporary files

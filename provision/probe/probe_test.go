@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"os/user"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -272,8 +273,11 @@ func TestFiles(t *testing.T) {
 
 func testFiles(t *testing.T, m *machine) {
 	owner, group := fmt.Sprint(os.Getuid()), fmt.Sprint(os.Getgid())
-	if os.Getuid() == 0 {
-		owner, group = "root", "root"
+	if u, err := user.LookupId(owner); err == nil {
+		owner = u.Username
+	}
+	if g, err := user.LookupGroupId(group); err == nil {
+		group = g.Name
 	}
 	big := strings.Repeat("0123456789abcdef\n", 1<<14)
 	binary := "a\x00b\xff\n\n"

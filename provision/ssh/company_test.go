@@ -29,9 +29,7 @@ func configured(t *testing.T, target ssh.Target, lines string) ssh.Target {
 }
 
 func TestOpenSSHUserCertificates(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	needLab(t)
 	dir := t.TempDir()
 	ca, key := filepath.Join(dir, "ca"), filepath.Join(dir, "key")
 	keygen(t, "-t", "ed25519", "-N", "", "-f", ca)
@@ -51,9 +49,7 @@ func TestOpenSSHUserCertificates(t *testing.T) {
 }
 
 func TestOpenSSHProxyCommand(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	needLab(t)
 	target, _ := startSSHD(t)
 	pid := filepath.Join(t.TempDir(), "pid")
 	c := dial(t, configured(t, target, fmt.Sprintf(`ProxyCommand echo $$ >%s; exec ssh -F none -i %s -o UserKnownHostsFile=%s -p %%p -W %%h:%%p %%r@%%h`, pid, target.KeyFiles[0], target.KnownHosts)))

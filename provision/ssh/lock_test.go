@@ -338,9 +338,7 @@ func second(_ ssh.Result, err error) error { return err }
 // No one can take the lock while a script of the previous holder runs, even if that holder is gone.
 // The script's background processes don't block the lock.
 func TestFenceKeepsTheNextHolderOut(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	needLab(t)
 	s := sshtest.New(t, sshtest.Options{})
 	path, pipe, daemon := filepath.Join(s.Dir, "lock"), filepath.Join(s.Dir, "pipe"), filepath.Join(s.Dir, "daemon")
 	for _, name := range []string{pipe, daemon} {

@@ -60,9 +60,7 @@ func wantFile(t *testing.T, path string, content []byte) {
 // Transfers work whether sshd's SFTP subsystem is working, missing or broken, even if sshd allows
 // only one session at a time.
 func TestOpenSSHTransfers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	needLab(t)
 	content := randomBytes(t, 3<<20+7)
 	for _, tt := range []struct {
 		name, subsystem string
@@ -116,9 +114,7 @@ func TestOpenSSHTransfers(t *testing.T) {
 }
 
 func TestOpenSSHResumes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	needLab(t)
 	target, _ := startSSHD(t, withSFTP)
 	plain, _ := startSSHD(t)
 	const size, had = 13<<20 + 5, 9 << 20
@@ -194,9 +190,7 @@ func TestOpenSSHResumes(t *testing.T) {
 }
 
 func TestOpenSSHFullDisk(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	needLab(t)
 	target, _ := startSSHD(t, withSFTP)
 	dir := t.TempDir()
 	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", dir).CombinedOutput(); err != nil {

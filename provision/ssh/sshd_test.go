@@ -43,6 +43,7 @@ func (b *syncBuffer) String() string {
 // user's login scripts, which can be slow, do not run.
 func startSSHD(t *testing.T, settings ...string) (ssh.Target, *syncBuffer) {
 	t.Helper()
+	needLab(t)
 	sshd, err := exec.LookPath("sshd")
 	if err != nil {
 		sshd = "/usr/sbin/sshd"
@@ -132,9 +133,6 @@ SetEnv HOME=%s
 // TestOpenSSH repeats the checks of the other tests against a real OpenSSH server instead of
 // sshtest.
 func TestOpenSSH(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
 	target, log := startSSHD(t)
 	c := dial(t, target)
 	root := target.Become || target.User == "root"
@@ -285,4 +283,12 @@ done`})
 		}
 		waitDone(t, c)
 	})
+}
+
+// needLab leaves a test to the lab level, because it is slow, or needs root or other programs.
+func needLab(t *testing.T) {
+	t.Helper()
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 }

@@ -40,6 +40,9 @@ encrypted() { object Secret s "stringData: {a: 'ENC[AES256_GCM,data:$1,type:str]
 // repository commits the result of one script, and then runs another. Beside it is a folder "outside".
 func repository(t testing.TB, committed, changed string) Request {
 	t.Helper()
+	if _, err := exec.LookPath("git"); err != nil {
+		t.Skip(err)
+	}
 	dir := t.TempDir()
 	shell := exec.Command("sh", "-ec", helpers+`mkdir outside repo; object ConfigMap canary >outside/m.yaml; echo 'resources: [m.yaml]' >outside/kustomization.yaml
 cd repo; printf %s "$0" >inventory.hcl; git init -q; cp ../outside/m.yaml .git

@@ -2,6 +2,7 @@ package starter
 
 import (
 	"net/netip"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -102,6 +103,9 @@ func TestAddressesInClouds(t *testing.T) {
 // TestHostKeysScript runs the script against real SSH servers in network namespaces. The machines a
 // and b share 10.1.0.0/24. Both also have a network 192.168.1.0/24, where c has the address of b.
 func TestHostKeysScript(t *testing.T) {
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	if exec.Command("unshare", "--net", "sh", "-c", "command -v ip && command -v ssh-keyscan && test -x /usr/sbin/sshd").Run() != nil {
 		t.Skip("needs root, ip, sshd and ssh-keyscan")
 	}

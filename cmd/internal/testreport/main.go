@@ -93,7 +93,10 @@ func (o options) test(r *record, args []string, out io.Writer) error {
 		return err
 	}
 	whole := result{Result: "pass", Seconds: time.Since(started).Seconds()}
-	if len(skipped) > 0 {
+	if len(skipped) > 0 && os.Getenv("KINSTALL_TESTS") == "" { // the first level uses only what the computer has
+		fmt.Fprintln(out, "Left out the tests that are slow, or need root or other programs. To run them too: sudo make test-lab")
+		skipped = nil
+	} else if len(skipped) > 0 {
 		fmt.Fprintf(out, "These tests were skipped without an accepted reason:\n%s", strings.Join(skipped, ""))
 		whole.Result = "skip"
 	}
@@ -166,5 +169,5 @@ func (o options) report(events io.Reader, out io.Writer, save func(result)) (ski
 
 // accepts reports whether a test may be skipped with this output.
 func (o options) accepts(output string) bool {
-	return acceptedSkips.MatchString(output) && !strings.Contains(output, "part of make "+o.target+"\n")
+	return acceptedSkips.MatchString(output) && !strings.Contains(output, "part of make "+o.target+"\n") && !strings.Contains(output, "part of make test-lab")
 }

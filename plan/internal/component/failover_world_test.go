@@ -90,8 +90,8 @@ func newProxyWorld(t *testing.T, p *plan.Plan, path string) *proxyWorld {
 	if _, err := exec.LookPath("haproxy"); err != nil {
 		t.Skip(err)
 	}
-	if testing.Short() {
-		t.Skip("HAProxy's checks run in real time")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	t.Parallel()
 	w := &proxyWorld{T: t, dir: t.TempDir(), roots: x509.NewCertPool(), servers: map[string]*checkedServer{}}

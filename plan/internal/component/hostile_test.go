@@ -332,8 +332,8 @@ var digestForm = regexp.MustCompile(`^[0-9a-f]{64}$`)
 //
 // The attributes come from the inventory's schema, so new attributes are tested automatically.
 func TestHostileValues(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	content, err := os.ReadFile(plantest.Path("plan/inventory/testdata/text-attributes.json"))
 	if err != nil {

@@ -2,6 +2,7 @@ package order_test
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"testing"
 
@@ -17,8 +18,8 @@ import (
 // On a running cluster, no step waits for a step of a later phase. The test checks this for single
 // inventory changes and for combinations. TestSimulation checks it for random changes.
 func TestPhasesOfChanges(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	const flannel = "\"flannel\" {\n  store = \"etcd\"\n}"
 	first := plantest.Draft{Masters: 3, Workers: 2, Runtime: "containerd", Network: flannel, Minor: 35, Kubernetes: 2, Etcd: 7, Balancers: 3}

@@ -50,6 +50,6 @@ func Documented(t *testing.T, page, source, table string) {
 		return
 	}
 	if want != string(text) {
-		t.Errorf("%s has another table; in this test's folder, run: go test -run %s -update", page, t.Name())
+		t.Errorf("%s has another table; in this test's folder, run: KINSTALL_TESTS=lab go test -run %s -update", page, t.Name())
 	}
 }

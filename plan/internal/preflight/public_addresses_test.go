@@ -188,6 +188,9 @@ reaches() { says "$1 $2" ip netns exec "$1" ping -c 1 -w 3 "$2"; }
 // end with the script.
 func onShaolin(t *testing.T, programs string, files map[string]string, script string) string {
 	t.Helper()
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	if exec.Command("unshare", "--net", "sh", "-ec", "for p in ip ping "+programs+"; do command -v $p; done").Run() != nil {
 		t.Skip("needs root, ip, ping and: " + programs)
 	}

@@ -2,6 +2,7 @@ package settings_test
 
 import (
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -207,6 +208,9 @@ func settingCases() []plantest.SettingCase {
 }
 
 func TestSettingChanges(t *testing.T) {
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	for _, c := range settingCases() {
 		t.Run(strings.TrimSpace(c.Setting+" "+c.Name), func(t *testing.T) {
 			d := c.Delta(t)
@@ -253,6 +257,9 @@ func TestEveryChangeRuleIsEnforced(t *testing.T) {
 
 // An unchanged inventory causes no refusal and no disruption, regardless of its settings.
 func TestUnchangedSettings(t *testing.T) {
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	for name, inv := range plantest.Variants(t) {
 		t.Run(name, func(t *testing.T) {
 			w, p := plantest.Living(t, inv), plantest.CompileWith(t, inv, plantest.ModelCA())

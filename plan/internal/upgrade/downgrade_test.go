@@ -2,6 +2,7 @@ package upgrade_test
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -18,8 +19,8 @@ import (
 // Every test inventory can return to the previous minor version. The simulation checks the version
 // skew policy after each step.
 func TestUpgradeEdgesOfDowngrade(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	for name, inv := range plantest.Variants(t) {
 		if !inv.Kubernetes() || inv.Network.Kind == inventory.NetworkExternal {
@@ -44,8 +45,8 @@ func TestUpgradeEdgesOfDowngrade(t *testing.T) {
 
 // A downgrade can be killed at any point, and can also begin in the middle of an upgrade.
 func TestUpgradeInterruptedAndUndone(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	plantest.Seeded(t)
 	older, newer := plantest.CompileWith(t, plantest.LoadDraft(t, plantest.Upgradable(35, 4)), plantest.ModelCA()), plantest.CompileWith(t, plantest.LoadDraft(t, plantest.Upgradable(36, 3)), plantest.ModelCA())

@@ -2,6 +2,7 @@ package upgrade_test
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -49,8 +50,8 @@ func TestUpgradeOrder(t *testing.T) {
 // may be upgraded before an API server that it uses. All images must be imported before the first
 // API server changes.
 func TestUpgradeEdges(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	for name, inv := range plantest.Variants(t) {
 		if !inv.Kubernetes() || inv.Network.Kind == inventory.NetworkExternal {
@@ -126,8 +127,8 @@ func TestUpgradeEdges(t *testing.T) {
 // The golden file shows the refused version changes with their hints, and the warnings for the
 // accepted changes.
 func TestUpgradeProblems(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	kubelet := func(host, version string) func(*plantest.World) {
 		return func(w *plantest.World) { w.Host(host).Processes[plan.KubeletUnit].Version = version }
@@ -284,8 +285,8 @@ func TestFailedUpgradeIsRolledBack(t *testing.T) {
 // An upgrade can be killed at any point, any number of times, and a later run finishes it. The
 // version skew policy is never violated.
 func TestUpgradeInterrupted(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	plantest.Seeded(t)
 	from, to := plantest.Upgradable(35, 4), plantest.Upgradable(36, 3)

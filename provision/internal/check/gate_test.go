@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -18,8 +19,8 @@ import (
 // When a wait times out, its last attempt fails only because it is canceled. The error must
 // therefore report why the previous attempt failed.
 func TestWaitingInVainKeepsTheCause(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	checks := withFactor(1)
 	ctx, end := context.WithCancelCause(t.Context())

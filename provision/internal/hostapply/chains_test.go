@@ -53,6 +53,9 @@ iptables -A FORWARD -g KUBE-POD-FW-A
 // the given sed program. rulesAfter returns the script's messages, followed by the resulting rules.
 func rulesAfter(t *testing.T, setup, edit, script string) string {
 	t.Helper()
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	save, err := exec.LookPath("iptables-save")
 	if err != nil || exec.Command("unshare", "--net", "iptables", "-S").Run() != nil {
 		t.Skip("needs root, iptables and network namespaces")

@@ -27,6 +27,9 @@ type namespace struct {
 
 func newNamespace(t *testing.T) namespace {
 	t.Helper()
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	if os.Getuid() != 0 {
 		t.Skip("only root can create a network namespace")
 	}

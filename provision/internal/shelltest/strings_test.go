@@ -56,8 +56,8 @@ var incomplete = map[string]int{
 // TestShellcheckStrings checks each string expression of the product that has shell syntax. It thus
 // sees the scripts that `kinstall explain` does not record, but sees each expression alone.
 func TestShellcheckStrings(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
 	}
 	if _, err := exec.LookPath("shellcheck"); err != nil {
 		t.Skip(err)

@@ -111,8 +111,11 @@ func (c *testCluster) addHost(name, address string) *testHost {
 // newCluster creates a cluster with the given number of control-plane nodes and the worker w1. The
 // text of config continues kubeadm's ClusterConfiguration. The files exist on all control-plane nodes.
 func newCluster(t *testing.T, minor string, masters int, config string, files map[string]string) *testCluster {
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	found, _ := filepath.Glob(filepath.Join(must(os.UserCacheDir()), "kinstall/lab/mirror/dl.k8s.io/release/v"+minor+".*/bin/linux/amd64/kubeadm"))
-	if len(found) == 0 && minor == "1.36" { // `make test` builds only the default version
+	if len(found) == 0 && minor == "1.36" { // `make test-lab` builds only the default version
 		t.Skip("part of make test-import")
 	}
 	if len(found) == 0 || os.Getuid() != 0 {
