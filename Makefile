@@ -122,12 +122,12 @@ test: ## run the tests that need only Go; installs nothing (PKG=./plan selects o
 test-lab: export KINSTALL_TESTS = lab
 test-lab: needs-test-lab build ## also run the slow tests, those that need root or other programs, and every command on lab machines (45 minutes)
 	@# If the components can't be built here, the tests that need them are skipped.
-	@# The tests of provision take longest, so they start first.
+	@# The tests of provision take longest, so they start first. A cached result may predate a program's installation.
 	if . .ci/go-toolchain && bin/lab components -programs '$(PROGRAMS)'; then \
 		export KINSTALL_ETCD='$(PROGRAMS)/etcd' KINSTALL_KUBE_APISERVER='$(PROGRAMS)/kube-apiserver' KINSTALL_COREDNS='$(PROGRAMS)/coredns'; \
 	fi; \
-	$(QUICK_GC) KINSTALL_TESTS=addons; \
-	$(TEST) $(PARALLEL) -timeout 45m -skip '^TestAddonsWithHelm' ./provision $$(go list ./... | grep -v '/e2e$$')
+	$(QUICK_GC); \
+	$(TEST) $(PARALLEL) -count 1 -timeout 45m ./provision $$(go list ./... | sed -e '/\/e2e$$/d' -e 's,^$(MODULE),.,')
 	@# The end-to-end tests measure durations, so they run alone.
 	$(E2E) -timeout 60m ./e2e
 
@@ -234,13 +234,13 @@ test-conformance: needs-test-conformance build ## run the Kubernetes conformance
 
 # Runs the TARGETS with a record, and prints its summary. After a success, the next run starts over.
 define RESUMABLE
-exec $(MAKE) --keep-going RECORD=bin/$@.jsonl $(TARGETS) summary
+exec $(MAKE) --keep-going RECORD=bin/$@.jsonl EXPECTED='$(TARGETS)' $(TARGETS) summary
 mv bin/$@.jsonl bin/$@.passed.jsonl
 endef
 
 .PHONY: summary
 summary:
-	@$(REPORT)
+	@$(REPORT) -expected '$(EXPECTED)'
 
 .PHONY: test-all
 test-all: TARGETS = $(addprefix test-,lab race networks changes access operations addons recipes earlier packages distributions states availability sick examples import faults)

@@ -59,6 +59,7 @@ func TestAddonsWithAPIServer(t *testing.T) {
 
 // TestAddonsWithHelm runs the tests that also need the helm command, which `make test-lab` does not build.
 func TestAddonsWithHelm(t *testing.T) {
+	needHelm(t)
 	runAddonCases(t, []addonCase{
 		{"an add-on is installed once", installOnce},
 		{"a release that someone else upgraded is contested", contestedRelease},
@@ -471,6 +472,7 @@ data: {release: `+encode([]byte(encode([]byte(record))))+"}\n"))
 // TestAddonsWithHelmRelease adopts releases that the real helm command installed, with server-side
 // apply and with client-side apply.
 func TestAddonsWithHelmRelease(t *testing.T) {
+	needHelm(t)
 	t.Parallel()
 	w := newAddonWorld(t)
 	template := configMap("conf", `a: b{{ if .Values.debug }}, debug: "on"{{ end }} `) + "{{ if .Values.debug }}\n" + configMap("extra", "") + "{{ end }}\n" +

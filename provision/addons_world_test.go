@@ -58,8 +58,8 @@ func must[T any](t failer) func(T, error) T {
 
 func newAddonWorld(t *testing.T) *addonWorld {
 	t.Helper()
-	if parts := strings.Split(os.Getenv("KINSTALL_TESTS"), ","); runtime.GOOS+"/"+runtime.GOARCH != "linux/amd64" || !slices.Contains(parts, "addons") && !slices.Contains(parts, "all") {
-		t.Skip("part of make test-addons")
+	if needLab(t); runtime.GOOS+"/"+runtime.GOARCH != "linux/amd64" {
+		t.Skip("needs Linux on amd64")
 	}
 	w := &addonWorld{dir: t.TempDir(), host: newHost(t), address: fmt.Sprintf("127.%d.%d.2", 1+rand.IntN(250), rand.IntN(250))}
 	mirror, err := w.builder(t).Build(t.Context())
@@ -316,5 +316,13 @@ func (w *addonWorld) expect(t failer, want, args string, more ...string) {
 	t.Helper()
 	if got := w.kubectl(t, args, more...); got != want {
 		t.Errorf("kubectl %s %s: %q, want %q", args, strings.Join(more, " "), got, want)
+	}
+}
+
+// needHelm leaves a test to the target that builds the helm command.
+func needHelm(t *testing.T) {
+	t.Helper()
+	if parts := strings.Split(os.Getenv("KINSTALL_TESTS"), ","); !slices.Contains(parts, "addons") && !slices.Contains(parts, "all") {
+		t.Skip("part of make test-addons")
 	}
 }

@@ -405,9 +405,7 @@ func TestHostsDownload(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := os.WriteFile(filepath.Join(bin, "wget"), []byte("#!/bin/sh\nexec /usr/bin/wget --ca-certificate="+caFile+" \"$@\"\n"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	(&testHost{bin: bin}).program(t, "wget", "exec /usr/bin/wget --ca-certificate="+caFile+` "$@"`)
 	download := exec.CommandContext(t.Context(), "/bin/sh", "-c", transfer.DownloadScript(file, server.URL+"/dl.k8s.io/kubelet", resource.SHA256([]byte("KUBELET"))))
 	download.Env = []string{"PATH=" + bin}
 	if out, err := download.CombinedOutput(); err != nil {

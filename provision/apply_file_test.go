@@ -114,9 +114,7 @@ func TestDirectoryReturnsToANumericOwner(t *testing.T) {
 	needRoot(t)
 	bin, data := t.TempDir(), t.TempDir()
 	for _, program := range []string{"systemctl", "groupadd", "useradd"} {
-		if err := os.WriteFile(filepath.Join(bin, program), []byte("#!/bin/sh\nif [ "+program+" != systemctl ]; then echo \"$0 $*\" >&2; exit 3; fi\n"), 0o755); err != nil {
-			t.Fatal(err)
-		}
+		(&testHost{bin: bin}).program(t, program, "if [ "+program+` != systemctl ]; then echo "$0 $*" >&2; exit 3; fi`)
 	}
 	if err := os.WriteFile(filepath.Join(data, "wal"), nil, 0o600); err != nil {
 		t.Fatal(err)

@@ -70,9 +70,10 @@ func newHost(t *testing.T) *testHost {
 	if os.Getuid() != 0 { // the current user stands in for root
 		h.program(t, "chown", `case "$*" in *root:root* | --reference=*) ;; *) command -p chown "$@" ;; esac`)
 	}
-	// The host has no ports or routes, whatever the local machine has.
-	h.program(t, "ss", "")
-	h.program(t, "ip", "")
+	// A test must neither read nor change the local machine's network.
+	for _, name := range []string{"ss", "ip", "nft", "ipvsadm", "ipset"} {
+		h.program(t, name, "")
+	}
 	h.Server = sshtest.New(t, sshtest.Options{Handler: h.serve, SFTP: true})
 	return h
 }
@@ -149,6 +150,7 @@ func (h *testHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer)
 		"kinstall.upload-7c1e9b.??????????", h.stagingPrefix()+"????",
 		"/var/lib/kinstall", h.path("/var/lib/kinstall"),
 		fleet.LockPath, h.path(fleet.LockPath),
+		"/run/kinstall-metrics", h.path("/run/kinstall-metrics"),
 		"/etc/kubernetes", h.path("/etc/kubernetes"),
 		"/etc/hostname", h.path("/etc/hostname"),
 		"temporary "+shell.Quote("/etc")+";", "temporary "+shell.Quote(h.path("/etc"))+";",

@@ -96,6 +96,7 @@ func TestMirrorHosts(t *testing.T) {
 
 // Each failed download takes half a minute if a firewall drops the packets, and the hosts try in turn.
 func TestMirrorIsGivenUpAfterThreeFailures(t *testing.T) {
+	needLab(t)
 	t.Parallel()
 	names := []string{"host0", "host1", "host2", "host3", "host4", "host5"}
 	f := newFleet(t, fleet.Options{Log: func(string) {}}, names...)

@@ -30,6 +30,16 @@ jobs:
       - if: runner.os == 'Linux'
         run: make compatibility
 
+  race:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+        with: { persist-credentials: false }
+      - uses: actions/setup-go@v5
+        with: { go-version-file: go.mod }
+      - run: make test-race
+
   lab:
     runs-on: ubuntu-24.04
     timeout-minutes: 45

@@ -74,7 +74,7 @@ func TestVariablesFileInAnotherFormat(t *testing.T) {
 // needsProgram skips a test outside "make test-recipes", which installs the program.
 func needsProgram(t *testing.T, program string) {
 	t.Helper()
-	if _, err := exec.LookPath(program); err != nil && os.Getenv("KINSTALL_TESTS") != "recipes" {
+	if _, err := exec.LookPath(program); os.Getenv("KINSTALL_TESTS") == "" || err != nil && os.Getenv("KINSTALL_TESTS") != "recipes" {
 		t.Skip("part of make test-recipes")
 	}
 }

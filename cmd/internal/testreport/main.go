@@ -33,6 +33,7 @@ var acceptedSkips = regexp.MustCompile(strings.Join([]string{
 type options struct {
 	verbose                bool
 	record, target, commit string
+	expected               string
 }
 
 func main() {
@@ -41,6 +42,7 @@ func main() {
 	flag.StringVar(&o.record, "record", "", "the `file` with the results of a long run")
 	flag.StringVar(&o.target, "target", "", "the make target, for the record")
 	flag.StringVar(&o.commit, "commit", "", "the commit, for the record")
+	flag.StringVar(&o.expected, "expected", "", "the `targets` that the summary needs results of")
 	flag.Parse()
 	if err := o.run(flag.Args(), os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "testreport:", err)
@@ -56,7 +58,7 @@ func (o options) run(args []string, out io.Writer) error {
 	if len(args) > 0 {
 		return o.test(r, args, out)
 	}
-	if !r.summarize(out) {
+	if !r.summarize(out, strings.Fields(o.expected)) {
 		return fmt.Errorf("not all tests have passed. Run the target again to continue, or remove %s to start over", o.record)
 	}
 	return nil
@@ -70,8 +72,8 @@ func (o options) test(r *record, args []string, out io.Writer) error {
 		fmt.Fprintf(out, "%s has passed before\n", command)
 		return nil
 	}
-	// -skip can't tell two packages' tests of the same name apart, and can be given only once.
-	if len(passed) > 0 && !r.failedOutsideTests(command) && len(packages) == 1 && !strings.HasSuffix(command, "...") && !slices.Contains(args, "-skip") {
+	// -skip can't tell two packages' tests of the same name apart.
+	if len(passed) > 0 && !r.failedOutsideTests(command) && len(packages) == 1 && !strings.HasSuffix(command, "...") {
 		args = append([]string{"-skip", "^(" + strings.Join(passed, "|") + ")$"}, args...)
 	}
 	test, started := exec.Command("go", append([]string{"test", "-json"}, args...)...), time.Now()

@@ -66,6 +66,10 @@ func TestLast(t *testing.T)     {}
 			t.Errorf("want %q, got %v:\n%s", c.want, err, &out)
 		}
 	}
+	var out strings.Builder
+	if (options{record: "record", expected: "long other"}).run(nil, &out) == nil || !strings.Contains(out.String(), ")\nNOT RUN: other\n3 tests") {
+		t.Errorf("a target without results:\n%s", &out)
+	}
 	if (options{}).run(args, &strings.Builder{}) == nil {
 		t.Error("without a record, a failed test is no error")
 	}

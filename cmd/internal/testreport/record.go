@@ -82,12 +82,19 @@ func (r *record) passed(command string) (tests []string) {
 // failedOutsideTests reports whether a command has failed although none of its tests did. It could pass
 // merely because its tests are left out.
 func (r *record) failedOutsideTests(command string) bool {
-	failed := slices.DeleteFunc(r.latest(), func(one result) bool { return one.Command != command || one.Result != "fail" })
-	return len(failed) == 1 && failed[0].Test == ""
+	outside, inside := false, false
+	for _, one := range r.results {
+		if failed := one.Result == "fail"; one.Command == command && one.Test == "" {
+			outside, inside = failed && !inside, false
+		} else if one.Command == command {
+			inside = inside || failed
+		}
+	}
+	return outside
 }
 
 // summarize prints what needs attention, and reports whether all commands have passed.
-func (r *record) summarize(out io.Writer) (ok bool) {
+func (r *record) summarize(out io.Writer, targets []string) (ok bool) {
 	failed := map[subject]bool{}
 	for _, one := range r.results {
 		failed[one.subject] = failed[one.subject] || one.Result == "fail"
@@ -117,6 +124,12 @@ func (r *record) summarize(out io.Writer) (ok bool) {
 			name += " " + one.Test + " in " + one.Package
 		}
 		fmt.Fprintf(out, "%s: %s (%s, at %s)\n", verdict, name, time.Duration(one.Seconds)*time.Second, one.Commit)
+	}
+	for _, target := range targets {
+		if !slices.ContainsFunc(r.results, func(one result) bool { return one.Test == "" && strings.HasPrefix(one.Command, target+" ") }) {
+			fmt.Fprintf(out, "NOT RUN: %s\n", target)
+			open++
+		}
 	}
 	fmt.Fprintf(out, "%d tests have passed, at %s.\n", passed, strings.Join(commits, ", "))
 	return open == 0 && passed > 0
