@@ -1,10 +1,8 @@
 package workload
 
 import (
-	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -137,23 +135,10 @@ func (p *pod) count(sign int) {
 	}
 }
 
-// The scheduler's filters, in the order in which find applies them. If no node passes all of them,
-// the last filter that rejects a node is the most useful explanation.
-const (
-	filterNone = iota
-	filterAffinity
-	filterTaints
-	filterApart
-	filterCapacity
-)
-
-const onLocalVolume = "on a local volume"
-
-// find returns a node in service that a pod fits on. If there is none, it returns the reason, as the
-// end of a sentence.
-func (c *cluster) find(p *pod) (*node, string) {
+// find returns a node in service that a pod fits on, or else the obstacle.
+func (c *cluster) find(p *pod) (*node, obstacle) {
 	if p.NamesNode {
-		return nil, "and it sets nodeName"
+		return nil, obstacle{kind: namesNode}
 	}
 	candidates := c.candidates(p)
 	affinity := nodeaffinity.NewRequiredNodeAffinity(p.NodeSelector, &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: p.NodeAffinity}})
@@ -161,7 +146,7 @@ func (c *cluster) find(p *pod) (*node, string) {
 	for _, v := range p.Volumes {
 		volumes = append(volumes, nodeaffinity.NewLazyErrorNodeSelector(v))
 	}
-	reached, lacking, most := filterNone, corev1.ResourceName(""), int64(0)
+	why := obstacle{kind: noOtherNode}
 	for i := range candidates {
 		n := candidates[(c.next+i)%len(candidates)]
 		if n.out != nil || !n.Ready || n.Cordoned || slices.ContainsFunc(volumes, func(v *nodeaffinity.LazyErrorNodeSelector) bool {
@@ -171,35 +156,26 @@ func (c *cluster) find(p *pod) (*node, string) {
 			continue
 		}
 		if matches, _ := affinity.Match(n.object); !matches {
-			reached = max(reached, filterAffinity)
+			why.kind = max(why.kind, nodeAffinity)
 		} else if _, found := scheduling.FindMatchingUntoleratedTaint(klog.Logger{}, n.Taints, p.Tolerations, repels, true); found {
-			reached = max(reached, filterTaints)
+			why.kind = max(why.kind, taints)
 		} else if p.hasReplicaNear(n) {
-			reached = max(reached, filterApart)
+			why.kind = max(why.kind, antiAffinity)
 		} else if name := p.lacks(n); name != "" {
-			if reached = filterCapacity; lacking == "" || name == lacking {
-				lacking, most = name, max(most, n.free[name])
+			if why.kind != noCapacity || name == why.resource {
+				why = obstacle{noCapacity, name, p.Requests[name], max(why.free, n.free[name])}
 			}
 		} else {
 			c.next += i + 1
-			return n, ""
+			return n, obstacle{}
 		}
 	}
-	switch {
-	case reached == filterCapacity && lacking == corev1.ResourcePods:
-		return nil, "and the other nodes have their maximum number of pods"
-	case reached == filterCapacity:
-		return nil, fmt.Sprintf("and no other node has capacity: a pod needs %s %s, and at most %s are free", quantity(lacking, p.Requests[lacking]), unit(lacking), quantity(lacking, most))
-	case reached == filterApart:
-		return nil, "and its anti-affinity allows no other node"
-	case reached == filterTaints:
-		return nil, "and it does not tolerate the taints of the other nodes"
-	case len(volumes) > 0 && reached == filterNone:
-		return nil, onLocalVolume
-	case reached == filterAffinity || len(p.NodeSelector) > 0:
-		return nil, "and no other node matches its node selector or affinity"
+	if why.kind == noOtherNode && len(volumes) > 0 {
+		why.kind = localVolume
+	} else if why.kind == noOtherNode && len(p.NodeSelector) > 0 {
+		why.kind = nodeAffinity
 	}
-	return nil, "and no other node is in service"
+	return nil, why
 }
 
 // candidates returns a superset of the nodes that match a pod's node selector and volumes. Without
@@ -249,18 +225,4 @@ func (p *pod) lacks(n *node) (first corev1.ResourceName) {
 		}
 	}
 	return first
-}
-
-func quantity(name corev1.ResourceName, milli int64) string {
-	if name == corev1.ResourceMemory || name == corev1.ResourceEphemeralStorage {
-		return fmt.Sprintf("%d MiB", milli/1000>>20)
-	}
-	return strconv.FormatFloat(float64(milli)/1000, 'f', -1, 64)
-}
-
-func unit(name corev1.ResourceName) string {
-	if name == corev1.ResourceCPU {
-		return "CPUs"
-	}
-	return "of " + string(name)
 }

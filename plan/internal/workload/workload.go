@@ -5,7 +5,6 @@ package workload
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kinstall/kinstall/internal/english"
@@ -82,8 +81,10 @@ type stopped struct {
 	*pod
 	from    *node
 	evicted bool
-	why     string // why it has no other node, as the end of a sentence; "" if it moves
+	why     obstacle
 }
+
+func (s stopped) moves() bool { return s.why.kind == noObstacle }
 
 // loss holds the ready pods of one group that a batch stops.
 type loss struct {
@@ -116,7 +117,7 @@ func (f *forecast) maintain(batch []Maintenance) {
 				groups, losses[g] = append(groups, g), &loss{before: g.ready}
 			}
 		}
-		s := stopped{pod: p, from: p.node, why: "and a kubelet older than 1.35 reports its pods as not ready when it starts"}
+		s := stopped{pod: p, from: p.node, why: obstacle{kind: oldKubelet}}
 		if !keepsRunning {
 			s = f.stop(p)
 		}
@@ -132,14 +133,14 @@ func (f *forecast) maintain(batch []Maintenance) {
 // stop moves a pod if it has another node. Otherwise the pod returns to its node after the
 // maintenance, unless the node stays cordoned.
 func (f *forecast) stop(p *pod) stopped {
-	s := stopped{pod: p, from: p.node, why: "and its pods are not evicted"}
+	s := stopped{pod: p, from: p.node, why: obstacle{kind: notEvicted}}
 	switch out := s.from.out; {
 	case p.Role == fact.Job:
-		s.why = "and its pods end"
+		s.why.kind = podsEnd
 		f.job(p)
 		p.end()
 	case p.Role == fact.NodeOnly:
-		if s.why = "and its pods don't move"; out.Final {
+		if s.why.kind = podsStay; out.Final {
 			p.move(nil)
 		}
 	case out.Drain:
@@ -170,7 +171,7 @@ func roughly(d time.Duration) string {
 
 // judge records what a group loses in one batch.
 func (f *forecast) judge(g *group, l loss) {
-	stuck := slices.DeleteFunc(slices.Clone(l.pods), func(s stopped) bool { return s.why == "" })
+	stuck := slices.DeleteFunc(slices.Clone(l.pods), stopped.moves)
 	last, left := slices.Concat(stuck, l.pods)[0], l.before-len(stuck)
 	on := last.from
 	say := func(rank int, code, format string, args ...any) {
@@ -194,7 +195,7 @@ func (f *forecast) judge(g *group, l loss) {
 	switch replicas := english.Count(len(g.pods), "replica"); {
 	case l.before > len(l.pods) || isReplacedInTime(l.pods, stuck):
 		if len(stuck) > 0 {
-			say(rankDegraded, "workload-degraded", "has only %d of %s %s: %s", left, replicas, while, strings.Replace(strings.TrimPrefix(last.why, "and "), onLocalVolume, "a pod is "+onLocalVolume, 1))
+			say(rankDegraded, "workload-degraded", "has only %d of %s %s: %s", left, replicas, while, last.why)
 		}
 		return
 	case f.expectsReplica(g):
@@ -205,7 +206,7 @@ func (f *forecast) judge(g *group, l loss) {
 	case len(stuck) == 0:
 		say(rankRestart, CodeOutage, "is down while it moves from %s to another node: %s", on.Name, readyOf(g, l.before, last.pod))
 	default:
-		say(rankDown, CodeOutage, "is down %s: %s, %s", while, readyOf(g, l.before, last.pod), last.why)
+		say(rankDown, CodeOutage, "is down %s: %s, %s", while, readyOf(g, l.before, last.pod), last.why.afterReplicas())
 	}
 	if operated || last.Primary {
 		f.switchOver(last, while)
@@ -289,7 +290,7 @@ func (f *forecast) expectsReplica(g *group) bool {
 // checkDeadlock reports the outage of an admission webhook that rejects a request which must precede
 // the end of that outage.
 func (f *forecast) checkDeadlock(g *group, last stopped) {
-	needsUncordon, recreates := last.evicted && last.why != "" && !last.NamesNode, last.from.out.Rest == Recreate
+	needsUncordon, recreates := last.evicted && !last.moves() && !last.NamesNode, last.from.out.Rest == Recreate
 	var request string
 	switch s := g.service; {
 	case s == nil || f.deadlocked[g]:
