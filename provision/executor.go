@@ -89,6 +89,7 @@ func (e *Executor) Apply(ctx context.Context, delta *plan.Delta) (*Report, error
 	e.session.Stopping = ctx
 	begin := time.Now()
 	report, err := e.recordingHistory(ctx, newRun(ctx, e).execute)
+	e.parts.maintenance.Close(ctx)
 	if report != nil {
 		report.Services, report.Outdated = e.session.Services.Stop(), e.parts.software.Outdated()
 	}

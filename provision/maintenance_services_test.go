@@ -233,9 +233,10 @@ func measuredOutages(t *testing.T, w *addonWorld) {
 		w.serve(t, name, "p", "q")
 	}
 	w.serve(t, "empty")
-	_, c := w.session(t, "")
+	s, c := w.session(t, "")
+	s.Delta.Workloads = []plan.WorkloadEffect{{Service: "default/announced", Outage: true}}
 	log := make(chan string, 10)
-	watcher := must[*endpoints.Watcher](t)(endpoints.Watch(t.Context(), c, func(s string) bool { return s == "Service default/announced" }, func(line string) { log <- line }, nil))
+	watcher := must[*endpoints.Watcher](t)(endpoints.Watch(t.Context(), c, s.Protection(), func(line string) { log <- line }, nil))
 	defer watcher.Stop()
 	watcher.Guard("a")
 	watcher.Guard("b")
@@ -270,7 +271,7 @@ func measuredPorts(t *testing.T, w *addonWorld) {
   ports: [{name: lost, port: 1}, {name: deleted, port: 2}], endpoints: [{addresses: [10.1.0.9], nodeName: b, targetRef: {kind: Pod, name: q}}]}`)
 	_, c := w.session(t, "")
 	log := make(chan string, 10)
-	watcher := must[*endpoints.Watcher](t)(endpoints.Watch(t.Context(), c, func(string) bool { return false }, func(line string) { log <- line }, nil))
+	watcher := must[*endpoints.Watcher](t)(endpoints.Watch(t.Context(), c, plan.Protection{}, func(line string) { log <- line }, nil))
 	w.kubectl(t, "delete endpointslice/ports")
 	select {
 	case <-log:

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
@@ -42,6 +43,8 @@ func TestMaintenanceWithAPIServer(t *testing.T) {
 		{"an update of a drained node evicts nothing", updateOfDrainedNode},
 		{"the outages of Services are measured", measuredOutages},
 		{"the outage of one port is measured, unless the port was deleted", measuredPorts},
+		{"a new workload stops the drain before its first eviction", workloadAfterThePlan},
+		{"a run does not answer for an owner's change or a crash loop", causesOfOutages},
 		{"the recipes fit the real CRDs", recipesOfChecks},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -134,7 +137,7 @@ status: {capacity: {cpu: 4}, conditions: [{type: Ready, status: "True"}]}
 		Nodes: []fact.PlacementNode{{Name: "a", Labels: map[string]string{"disk": "ssd"}, Allocatable: fact.Amounts{"cpu": 4000}, Ready: true, Cordoned: true,
 			Taints: []corev1.Taint{{Key: corev1.TaintNodeNotReady, Effect: "NoSchedule"}}}}, // set by an admission plugin
 		Pods: []fact.PlacedPod{{
-			Workload: "Deployment default/web", Node: "a", Ready: true, NamesNode: true, Requests: fact.Amounts{"cpu": 500, "pods": 1000},
+			Workload: "Deployment default/web", Node: "a", Ready: true, Grace: 30 * time.Second, NamesNode: true, Requests: fact.Amounts{"cpu": 500, "pods": 1000},
 			NodeSelector: map[string]string{"disk": "ssd"}, Apart: []string{"zone"}, Budget: &fact.Budget{Name: "web", Allowed: 1},
 			Volumes: []*corev1.NodeSelector{{NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "disk", Operator: "Exists"}}}}}},
 		}},

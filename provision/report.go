@@ -33,6 +33,8 @@ const (
 	AwaitsUpdate = "waiting for the rolling update"
 	// AboutWorkloads begins each text about the user's workloads.
 	AboutWorkloads = drain.Topic
+	// AsAnnounced ends each notice about an outage that the plan has announced.
+	AsAnnounced = endpoints.AsAnnounced
 )
 
 // Event is one progress message of an apply. Events of one step arrive in order; events of

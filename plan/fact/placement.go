@@ -59,9 +59,11 @@ type PlacedPod struct {
 	Role     PodRole
 	Node     string // "" if the pod is not scheduled
 	Ready    bool
-	Probed   bool // a container has a readiness or startup probe
-	Leads    bool // it holds a Lease, as the leader of an operator does
-	Primary  bool // another replica takes over its role when it stops
+	Crashing bool          // a container is in a crash loop; Ready is then false
+	Grace    time.Duration // its termination grace period
+	Probed   bool          // a container has a readiness or startup probe
+	Leads    bool          // it holds a Lease, as the leader of an operator does
+	Primary  bool          // another replica takes over its role when it stops
 	Started  time.Time
 	Requests Amounts // includes one of the resource "pods"
 
@@ -101,3 +103,14 @@ func (s Set) Placement() (Placement, error) { return get[Placement](s.answers, K
 
 // Restarts returns the effect of rolling restarts.
 func (s Set) Restarts() (Restarts, error) { return get[Restarts](s.answers, KindRestarts, "") }
+
+// The fixed waits before pods stop. The API has no evidence for their ends.
+const (
+	// ControllerStart is how long a new leader gets to fill its caches and start its controllers.
+	ControllerStart = 10 * time.Second
+	// Reconnection is how long a node may need to read the endpoints again after an outage of the API.
+	// client-go backs off for up to a minute before it watches, and again before it lists.
+	Reconnection = 2 * time.Minute
+	// LongestGrace limits the time in which the pods that stay on a node finish their requests.
+	LongestGrace = 30 * time.Second
+)

@@ -123,6 +123,9 @@ func (n Node) Stale(found fact.Node) (labels, taints []string) {
 			taints = append(taints, name)
 		}
 	}
+	if name := PendingTaint + ":PreferNoSchedule"; slices.ContainsFunc(found.Taints, is(name)) { // left by a run that was killed
+		taints = append(taints, name)
+	}
 	sort.Strings(labels)
 	sort.Strings(taints)
 	return labels, taints

@@ -29,6 +29,10 @@ const (
 	CordonForDeparture = "departure"        // the host is being removed
 )
 
+// PendingTaint is the key of a PreferNoSchedule taint on the nodes that a run has yet to drain.
+// Evicted pods then prefer the nodes that are done, and don't move again.
+const PendingTaint = "kinstall.io/awaits-drain"
+
 // ExcludedLabel tells external load balancers not to use a node. kinstall sets it before the host goes
 // down, together with ExcludedAnnotation, and removes it only from a node with that annotation.
 const (

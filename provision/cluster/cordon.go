@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"encoding/json"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -83,11 +84,12 @@ func (c *Client) Cordon(ctx context.Context, name, why string) (own bool, err er
 }
 
 // Uncordon makes a node schedulable again, but only if Cordon cordoned the node for the same
-// reason. It also undoes Exclude. A missing node is not an error.
+// reason. It also undoes Exclude and MarkPending. A missing node is not an error.
 func (c *Client) Uncordon(ctx context.Context, name, why string) error {
 	return c.patchNode(ctx, "uncordon node "+name, name, nil, func(node *corev1.Node) ([]byte, error) {
 		spec, annotations := map[string]any{}, map[string]any{}
 		uncordon(node, why, spec, annotations)
+		markPending(node, false, spec)
 		var labels map[string]any
 		if node.Annotations[resource.ExcludedAnnotation] != "" {
 			labels, annotations[resource.ExcludedAnnotation] = map[string]any{resource.ExcludedLabel: nil}, nil
@@ -105,4 +107,23 @@ func (c *Client) Exclude(ctx context.Context, name string) error {
 		// Kubernetes accepts any value of the label, but Calico needs "true".
 		return mergePatch(node, nil, map[string]any{resource.ExcludedLabel: "true"}, map[string]any{resource.ExcludedAnnotation: "true"})
 	})
+}
+
+// MarkPending adds or removes resource.PendingTaint. A missing node is not an error.
+func (c *Client) MarkPending(ctx context.Context, name string, pending bool) error {
+	return c.patchNode(ctx, "taint node "+name, name, nil, func(node *corev1.Node) ([]byte, error) {
+		spec := map[string]any{}
+		markPending(node, pending, spec)
+		return mergePatch(node, spec, nil, nil)
+	})
+}
+
+func markPending(node *corev1.Node, pending bool, spec map[string]any) {
+	taints := slices.DeleteFunc(slices.Clone(node.Spec.Taints), func(t corev1.Taint) bool { return t.Key == resource.PendingTaint })
+	if pending {
+		taints = append(taints, corev1.Taint{Key: resource.PendingTaint, Effect: corev1.TaintEffectPreferNoSchedule})
+	}
+	if len(taints) != len(node.Spec.Taints) {
+		spec["taints"] = taints
+	}
 }

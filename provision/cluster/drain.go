@@ -252,6 +252,9 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 		defer d.client.evicting.Unlock()
 	}
 	spared, kept, err := d.lastReplicas(ctx, pods)
+	if err == nil && d.guard.Check != nil {
+		err = d.guard.Check(ctx, kept)
+	}
 	if err != nil {
 		return false, err
 	}

@@ -22,6 +22,9 @@ type Guard struct {
 	Services func(ctx context.Context, namespace string) (map[string][]string, error)
 	// Last reports whether the last pod of a subject is evicted only after all other pods. It may be nil.
 	Last func(subject string) bool
+	// Check runs before each round of evictions, with the subjects that are at their limit. Its error
+	// ends the drain. It may be nil.
+	Check func(ctx context.Context, kept []string) error
 }
 
 // DrainGuarded is like Drain, but waits while an eviction would exceed a limit.
@@ -63,7 +66,7 @@ func (d *drain) lastReplicas(ctx context.Context, pods []corev1.Pod) (spared map
 	spared = map[types.UID]string{}
 	for i := range pods {
 		pod := &pods[i]
-		if !IsServing(pod) {
+		if !IsSteady(pod) {
 			continue
 		}
 		if _, listed := services[pod.Namespace]; !listed {
@@ -108,7 +111,7 @@ func (d *drain) countReplicas(ctx context.Context, namespace string, ready map[s
 		workload, _ := WorkloadOf(pod)
 		d.replicated[workload] = d.replicated[workload] || seen[workload]
 		seen[workload] = true
-		if IsServing(pod) {
+		if IsSteady(pod) {
 			ready[workload]++
 			for _, s := range services[pod.Name] {
 				ready[s]++

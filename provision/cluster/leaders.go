@@ -45,8 +45,8 @@ func LeadersCheck(components []string, tenure time.Duration) func(context.Contex
 			}
 			if renewed.Equal(first[name]) {
 				waiting = fmt.Errorf("%s has not renewed its Lease", name)
-			} else if renewed.Sub(acquired).Abs() < tenure {
-				waiting = fmt.Errorf("%s has been leading for less than %s", name, tenure)
+			} else if left := tenure - renewed.Sub(acquired).Abs(); left > 0 {
+				waiting = fmt.Errorf("%s has been leading for less than %s; %s left", name, tenure, left.Round(time.Second))
 			}
 		}
 		return waiting

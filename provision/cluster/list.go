@@ -69,3 +69,9 @@ func (c *Client) Each(ctx context.Context, s Selection, each func(*unstructured.
 	pages.PageBufferSize = 1
 	return pages.EachListItem(ctx, options, func(item runtime.Object) error { return each(item.(*unstructured.Unstructured)) })
 }
+
+// One returns the object with the selection's name, or nil if there is none.
+func (c *Client) One(ctx context.Context, s Selection) (found *unstructured.Unstructured, err error) {
+	err = c.Each(ctx, s, func(object *unstructured.Unstructured) error { found = object; return nil })
+	return found, err
+}

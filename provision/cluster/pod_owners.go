@@ -3,6 +3,7 @@ package cluster
 import (
 	"slices"
 	"strings"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -53,6 +54,41 @@ func IsServing(pod *corev1.Pod) bool {
 	return pod.DeletionTimestamp == nil && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
 		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
 	})
+}
+
+// IsSteady reports whether a pod serves, and is not between two crashes.
+func IsSteady(pod *corev1.Pod) bool { return IsServing(pod) && !IsCrashing(pod) }
+
+// stableRun is how long a container must run before the kubelet resets its restart backoff.
+const stableRun = 10 * time.Minute
+
+// IsCrashing reports whether a container of a pod is in a crash loop. One that is running counts
+// until it has run twice as long as the last time.
+func IsCrashing(pod *corev1.Pod) bool {
+	var sandbox time.Time // a run that ended before it was ended by a reboot
+	for _, c := range pod.Status.Conditions {
+		if c.Type == corev1.PodReadyToStartContainers {
+			sandbox = c.LastTransitionTime.Time
+		}
+	}
+	length := func(run *corev1.ContainerStateTerminated) time.Duration {
+		return run.FinishedAt.Sub(run.StartedAt.Time)
+	}
+	crashed := func(run *corev1.ContainerStateTerminated) bool {
+		return run != nil && run.Reason != "Unknown" && run.FinishedAt.After(sandbox) && length(run) < stableRun
+	}
+	for i, s := range slices.Concat(pod.Status.ContainerStatuses, pod.Status.InitContainerStatuses) {
+		now, last := s.State, s.LastTerminationState.Terminated
+		switch {
+		case now.Waiting != nil && now.Waiting.Reason == "CrashLoopBackOff":
+			return true
+		case !crashed(last):
+		case now.Running != nil && s.RestartCount > 1 && time.Since(now.Running.StartedAt.Time) < 2*length(last)+settling,
+			crashed(now.Terminated) && pod.DeletionTimestamp == nil && (i < len(pod.Status.ContainerStatuses) || now.Terminated.ExitCode != 0):
+			return true
+		}
+	}
+	return false
 }
 
 // IsPrimary reports whether a label gives a pod the leading role among its replicas, as Patroni does.

@@ -114,8 +114,8 @@ func (d *Delta) Forecast(batches [][]workload.Maintenance) {
 		noAPI := len(d.apiOutages()) > 0 || !redundant && slices.ContainsFunc(d.Disruptions, func(c model.Disruption) bool { return c.Impact == inventory.ImpactAPIOutage })
 		effects, problems := workload.Forecast(placement, batches, workload.Options{WaitForJobs: d.Plan.Inventory.Rollout.WaitForJobs > 0, Accepted: accepted, APIOutage: noAPI})
 		d.Workloads, d.Problems = effects, append(d.Problems, problems...)
-		if len(slices.Concat(batches...)) > 0 {
-			d.Risks = append(d.Risks, accepted.Unknown(placement)...)
+		if nodes := slices.Concat(batches...); len(nodes) > 0 {
+			d.Risks = slices.Concat(d.Risks, accepted.Unknown(placement), workload.SlowPods(placement, nodes, d.Plan.Inventory.Rollout.DrainTimeout), d.precautions(nodes))
 		}
 	}
 }
@@ -132,7 +132,7 @@ func (d *Delta) KnowsWorkloads(placement fact.Placement) bool {
 // Protection returns the limits that keep the run to the forecast.
 func (d *Delta) Protection() workload.Protection {
 	p := workload.NewProtection(d.View, d.Workloads)
-	p.Leases = d.leases()
+	p.Leases, p.Proxies, p.Pending = d.leases(), d.restartableProxies(), d.pendingNodes()
 	return p
 }
 

@@ -25,10 +25,11 @@ type cluster struct {
 
 type node struct {
 	fact.PlacementNode
-	object *corev1.Node // for Kubernetes' matchers
-	free   fact.Amounts
-	pods   []*pod
-	out    *Maintenance // nil while the node is in service
+	object  *corev1.Node // for Kubernetes' matchers
+	free    fact.Amounts
+	pods    []*pod
+	out     *Maintenance // nil while the node is in service
+	pending bool         // the run has yet to drain it
 }
 
 type pod struct {
@@ -53,6 +54,7 @@ type group struct {
 	pods     []*pod
 	ready    int
 	stranded bool
+	outages  int // the batches that stop its last ready pod
 	// domains counts a workload's pods for each label of their nodes, for the keys of their anti-affinity.
 	domains map[[2]string]int
 }
@@ -61,6 +63,12 @@ type group struct {
 // volumes themselves, instead of a StatefulSet.
 func (g *group) hasQuorum() bool {
 	return strings.HasPrefix(g.name, "StatefulSet ") || g.service == nil && len(g.pods[0].Volumes) > 0 && !strings.HasPrefix(g.name, "Deployment ")
+}
+
+// isBroken reports whether a group is down without the run, which then owes it nothing. Replicas that
+// are only starting don't count, because the run can protect them once they are ready.
+func (g *group) isBroken() bool {
+	return g.ready == 0 && (len(g.pods) == 1 || slices.ContainsFunc(g.pods, func(p *pod) bool { return p.Crashing }))
 }
 
 // extendsAPI reports whether API requests fail while a group is down.
@@ -135,7 +143,8 @@ func (p *pod) count(sign int) {
 	}
 }
 
-// find returns a node in service that a pod fits on, or else the obstacle.
+// find returns a node in service that a pod fits on, or else the obstacle. Like the scheduler, it
+// avoids the nodes with resource.PendingTaint.
 func (c *cluster) find(p *pod) (*node, obstacle) {
 	if p.NamesNode {
 		return nil, obstacle{kind: namesNode}
@@ -146,10 +155,11 @@ func (c *cluster) find(p *pod) (*node, obstacle) {
 	for _, v := range p.Volumes {
 		volumes = append(volumes, nodeaffinity.NewLazyErrorNodeSelector(v))
 	}
+	var avoided *node
 	why := obstacle{kind: noOtherNode}
 	for i := range candidates {
 		n := candidates[(c.next+i)%len(candidates)]
-		if n.out != nil || !n.Ready || n.Cordoned || slices.ContainsFunc(volumes, func(v *nodeaffinity.LazyErrorNodeSelector) bool {
+		if n.out != nil || n.pending && avoided != nil || !n.Ready || n.Cordoned || slices.ContainsFunc(volumes, func(v *nodeaffinity.LazyErrorNodeSelector) bool {
 			matches, _ := v.Match(n.object) // an invalid selector matches no node
 			return !matches
 		}) {
@@ -165,10 +175,15 @@ func (c *cluster) find(p *pod) (*node, obstacle) {
 			if why.kind != noCapacity || name == why.resource {
 				why = obstacle{noCapacity, name, p.Requests[name], max(why.free, n.free[name])}
 			}
+		} else if n.pending {
+			avoided = n
 		} else {
 			c.next += i + 1
 			return n, obstacle{}
 		}
+	}
+	if avoided != nil {
+		return avoided, obstacle{}
 	}
 	if why.kind == noOtherNode && len(volumes) > 0 {
 		why.kind = localVolume

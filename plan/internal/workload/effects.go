@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/internal/english"
+	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
@@ -26,6 +27,8 @@ type Effect struct {
 	Stranded bool `json:"-"`
 	// Lasting is true if the subject is still down at the end of the run.
 	Lasting bool `json:"-"`
+	// Shared describes the outage without its subject, so that a plan can list equal outages together.
+	Shared string `json:"-"`
 }
 
 const servicePrefix = "Service "
@@ -44,6 +47,7 @@ const CodeOutage = "workload-outage"
 // The codes of other effects.
 const (
 	CodeJobInterrupted = "job-interrupted"
+	CodeBroken         = "workload-broken"
 	CodeJobAwaited     = "job-awaited"
 	CodeServiceOutage  = "service-outage"
 	CodeSwitchover     = "service-switchover"
@@ -59,18 +63,20 @@ const (
 	rankWaits
 	rankLosesRequests
 	rankJob
+	rankBroken
 	rankStaysUp
 	rankDegraded
 )
 
 // verdict is the effect of one batch on a group.
 type verdict struct {
-	rank int
-	left int // the pods that stay ready; it orders the verdicts of one rank
-	code string
-	pod  *pod
-	node string
-	text string // follows the group's name
+	rank   int
+	left   int // the pods that stay ready; it orders the verdicts of one rank
+	code   string
+	pod    *pod
+	node   string
+	text   string // follows the group's name
+	shared string // see Effect.Shared
 }
 
 // verdicts holds the worst verdict of each group.
@@ -82,6 +88,19 @@ func (all verdicts) add(g *group, v verdict) {
 	}
 	if known, ok := all[g]; !ok || cmp.Or(v.rank-known.rank, v.left-known.left) < 0 {
 		all[g] = v
+	}
+}
+
+// addBroken names the workloads that the run ignores, because they are down before it.
+func (all verdicts) addBroken(groups map[string]*group) {
+	for _, g := range groups {
+		if p := g.pods[0]; g.isBroken() && p.Role != fact.Job {
+			state := "is not ready"
+			if slices.ContainsFunc(g.pods, func(p *pod) bool { return p.Crashing }) {
+				state = "is crash-looping"
+			}
+			all.add(g, verdict{rank: rankBroken, code: CodeBroken, pod: p, node: p.Node, text: state + " before the run, and is not protected"})
+		}
 	}
 }
 
@@ -101,8 +120,14 @@ func (all verdicts) effects() (effects []Effect) {
 				e.Code = CodeServiceOutage
 			}
 		}
-		if e.Outage && g.extendsAPI() {
+		again := ""
+		if e.Outage && g.outages > 1 {
+			again = "; down again when the new node is drained"
+		}
+		if e.Summary += again; e.Outage && g.extendsAPI() {
 			e.Summary += ". Meanwhile, " + strings.Join(g.service.Affects, "; ")
+		} else if e.Outage && v.shared != "" {
+			e.Shared = v.shared + again
 		}
 		effects = append(effects, e)
 	}

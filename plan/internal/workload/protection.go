@@ -55,6 +55,11 @@ func (a Accepted) Unknown(placement fact.Placement) (risks []model.Problem) {
 type Protection struct {
 	// Leases names the leader election Leases of the controllers that react to an eviction.
 	Leases []string
+	// Proxies has the health URL of each node's kube-proxy, if the run may restart all of them. It does
+	// that after a restart of the only API server, instead of waiting for Reconnection.
+	Proxies map[string]string
+	// Pending lists the nodes that get resource.PendingTaint.
+	Pending []string
 
 	accepted Accepted
 	effects  map[string]Effect
@@ -82,8 +87,38 @@ func (p Protection) MayStop(subject string) bool {
 	return e.Outage || e.Code == CodeStaysUp || p.Ignores(subject)
 }
 
-// Ignores reports whether the user accepts the outage of a subject, or all its pods end by themselves.
-func (p Protection) Ignores(subject string) bool {
+// Ignores reports whether a subject may stay down, or was down before the run.
+func (p Protection) Ignores(subject string) bool { return p.Accepts(subject) || p.IsBroken(subject) }
+
+// IsBroken reports whether the plan has named a subject as down before the run.
+func (p Protection) IsBroken(subject string) bool {
+	g := p.groups[subject]
+	return g != nil && g.isBroken()
+}
+
+// WasReady reports whether the plan saw a ready pod of a subject.
+func (p Protection) WasReady(subject string) bool {
+	g := p.groups[subject]
+	return g != nil && g.ready > 0
+}
+
+// Unannounced repeats the forecast for one node of a batch, and returns the outages that the plan lacks.
+// The node's pods are evicted if drain is true, and stop otherwise.
+func (p Protection) Unannounced(now fact.Placement, node string, batch []string, drain bool) []Effect {
+	now.Nodes = slices.Clone(now.Nodes)
+	for i, n := range now.Nodes {
+		now.Nodes[i].Ready = n.Ready || slices.Contains(batch, n.Name) // it is about to return
+	}
+	m := Maintenance{Node: node, Verb: "is out of service", Drain: drain}
+	if !drain {
+		m.Rest = Stop
+	}
+	effects, _ := Forecast(now, [][]Maintenance{{m}}, Options{Accepted: p.accepted})
+	return Distinct(slices.DeleteFunc(effects, func(e Effect) bool { return !e.Outage && e.Code != CodeStaysUp || p.MayStop(e.Subject()) }))
+}
+
+// Accepts reports whether the user accepts the outage of a subject, or all its pods end by themselves.
+func (p Protection) Accepts(subject string) bool {
 	g := p.groups[subject]
 	return p.accepted.Has(subject) || g != nil && (p.accepted.covers(g) || !slices.ContainsFunc(g.pods, func(p *pod) bool { return p.Role != fact.Job }))
 }

@@ -13,6 +13,7 @@ import (
 // "when" completes "while its pods restart …".
 func ForecastRestarts(r fact.Restarts, when string) (_ []Effect, problems []model.Problem) {
 	worst, groups := verdicts{}, newCluster(r.Placement).groups
+	worst.addBroken(groups)
 	for _, name := range slices.Sorted(maps.Keys(groups)) {
 		g := groups[name]
 		ready, counts := slices.DeleteFunc(slices.Clone(g.pods), func(p *pod) bool { return !p.Ready }), map[string]int{}

@@ -50,6 +50,15 @@ func Forecast(p fact.Placement, batches [][]Maintenance, o Options) ([]Effect, [
 	if o.APIOutage {
 		f.loseLeases()
 	}
+	all := slices.Concat(batches...)
+	for _, m := range all {
+		if n := f.byName[m.Node]; n != nil {
+			n.pending = m.Drain
+		}
+	}
+	if len(all) > 0 {
+		f.worst.addBroken(f.groups)
+	}
 	for _, batch := range batches {
 		f.maintain(batch)
 	}
@@ -97,7 +106,7 @@ func (f *forecast) maintain(batch []Maintenance) {
 	var pods []*pod
 	for i := range batch {
 		if n := f.byName[batch[i].Node]; n != nil {
-			n.out, pods = &batch[i], append(pods, n.pods...)
+			n.out, n.pending, pods = &batch[i], false, append(pods, n.pods...)
 			defer func() { n.Cordoned, n.out = n.Cordoned || n.out.Final, nil }()
 		}
 	}
@@ -174,8 +183,9 @@ func (f *forecast) judge(g *group, l loss) {
 	stuck := slices.DeleteFunc(slices.Clone(l.pods), stopped.moves)
 	last, left := slices.Concat(stuck, l.pods)[0], l.before-len(stuck)
 	on := last.from
+	var shared string
 	say := func(rank int, code, format string, args ...any) {
-		f.worst.add(g, verdict{rank: rank, left: left, code: code, pod: last.pod, node: on.Name, text: fmt.Sprintf(format, args...)})
+		f.worst.add(g, verdict{rank: rank, left: left, code: code, pod: last.pod, node: on.Name, shared: shared, text: fmt.Sprintf(format, args...)})
 	}
 	while := fmt.Sprintf("while %s %s", on.Name, on.out.Verb)
 	if on.out.Final {
@@ -204,12 +214,16 @@ func (f *forecast) judge(g *group, l loss) {
 	case operated:
 		say(rankRestart, CodeOutage, "may be down while an operator moves it away from %s: %s", on.Name, readyOf(g, l.before, last.pod))
 	case len(stuck) == 0:
+		shared = "down while their only ready pods move from " + on.Name + " to another node"
 		say(rankRestart, CodeOutage, "is down while it moves from %s to another node: %s", on.Name, readyOf(g, l.before, last.pod))
 	default:
+		shared = fmt.Sprintf("down %s, each because %s", while, last.why)
 		say(rankDown, CodeOutage, "is down %s: %s, %s", while, readyOf(g, l.before, last.pod), last.why.afterReplicas())
 	}
 	if operated || last.Primary {
 		f.switchOver(last, while)
+	} else {
+		g.outages++
 	}
 	f.checkDeadlock(g, last)
 }
@@ -275,7 +289,7 @@ func readyOf(g *group, ready int, one *pod) string {
 func (f *forecast) expectsReplica(g *group) bool {
 	return slices.ContainsFunc(g.pods, func(p *pod) bool {
 		switch {
-		case p.Ready || p.Role == fact.Job:
+		case p.Ready || p.Crashing || p.Role == fact.Job:
 			return false
 		case p.node != nil && p.node.Ready:
 			return p.node.out == nil

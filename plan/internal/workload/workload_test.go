@@ -68,6 +68,7 @@ func TestForecast(t *testing.T) {
 	now := time.Date(2026, 6, 1, 0, 0, 0, 0, time.UTC)
 	cpus := func(n int64) func(*fact.PlacedPod) { return func(p *fact.PlacedPod) { p.Requests["cpu"] = n * 1000 } }
 	unready := func(p *fact.PlacedPod) { local(p); p.Ready = false }
+	crashing := func(p *fact.PlacedPod) { p.Ready, p.Crashing = false, true }
 	budget := &fact.Budget{Name: "w", Allowed: 1}
 	for _, c := range []struct {
 		name    string
@@ -78,7 +79,12 @@ func TestForecast(t *testing.T) {
 	}{
 		{name: "replicas move", pods: replicas("w", nil, "a", "a")},
 		{name: "another node's pod", pods: replicas("w", local, "b")},
-		{name: "already down", pods: replicas("w", unready, "a")},
+		{name: "already down", pods: replicas("w", unready, "a"), want: "w is not ready before the run, and is not protected"},
+		{name: "all replicas are starting", pods: replicas("w", unready, "a", "b")},
+		{name: "a crash loop", pods: replicas("w", crashing, "a", "b"), want: "w is crash-looping before the run, and is not protected"},
+		{name: "the other replica crashes", pods: append(replicas("w", nil, "a"), replicas("w", crashing, "b")...), want: "! w is down while it moves from a to another node: 1 of 2 replicas ready"},
+		{name: "only the first node's pods move twice", pods: append(replicas("v", nil, "a"), replicas("w", nil, "b")...), batches: reboots([][]string{{"a"}, {"b"}}, true),
+			want: "! v is down while it moves from a to another node: 1 replica; down again when the new node is drained\n! w is down while it moves from b to another node: 1 replica"},
 		{name: "a DaemonSet", pods: replicas("w", func(p *fact.PlacedPod) { p.Role = fact.NodeOnly }, "a")},
 		{name: "one replica", pods: replicas("w", nil, "a"), want: "! w is down while it moves from a to another node: 1 replica"},
 		{name: "a local volume", pods: replicas("w", local, "a"), want: "! w is down while a reboots: 1 replica, on a local volume"},
@@ -194,5 +200,25 @@ func BenchmarkAnalysis(b *testing.B) {
 				Forecast(p, reboots(Batches(v, names, 0), true), Options{})
 			}
 		})
+	}
+}
+
+func TestPodsPreferFinishedNodes(t *testing.T) {
+	p := fact.Placement{Nodes: []fact.PlacementNode{newNode("c", ""), newNode("b", ""), newNode("a", "")}, Pods: replicas("w", nil, "b")}
+	if got := summaries(Forecast(p, reboots([][]string{{"a"}, {"b"}, {"c"}}, true), Options{})); got != "! w is down while it moves from b to another node: 1 replica" {
+		t.Error(got)
+	}
+}
+
+func TestSlowPods(t *testing.T) {
+	p := fact.Placement{Pods: replicas("w", func(p *fact.PlacedPod) { p.Grace = time.Hour }, "a")}
+	drain := func(node string, timeout time.Duration) string {
+		return fmt.Sprint(SlowPods(p, []Maintenance{{Node: node, Drain: true}}, timeout))
+	}
+	if got := drain("a", time.Minute); !strings.Contains(got, "drain_timeout is 1m0s, but the pods of w") {
+		t.Error(got)
+	}
+	if got := drain("b", time.Minute) + drain("a", time.Hour); got != "[][]" {
+		t.Errorf("a false alarm: %s", got)
 	}
 }

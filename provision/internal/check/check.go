@@ -145,7 +145,7 @@ func checkPodAdopted(kubelet, pod processStatus, enough time.Duration) error {
 	case kubelet.age >= enough, pod.identity != "" && !pod.since.Before(kubelet.since):
 		return nil
 	}
-	return errors.New("the new kubelet may still restart the static pods")
+	return fmt.Errorf("the new kubelet may still restart the static pods; %s left", (enough - kubelet.age).Round(time.Second))
 }
 
 // hostScript runs a read-only script on a host.

@@ -47,6 +47,8 @@ type workload struct {
 	// Ready counts the ready pods in the cluster. If Local is true, only those on the node count.
 	Ready int  `json:"ready"`
 	Local bool `json:"local,omitempty"`
+	// Template is the digest of the pod template, or "" if it is unknown.
+	Template string `json:"template,omitempty"`
 }
 
 func (w workload) String() string {
@@ -76,12 +78,14 @@ func (m *Maintenance) record(ctx context.Context, c *cluster.Client, name string
 			return slices.ContainsFunc(m.Delta.Workloads, func(e plan.WorkloadEffect) bool { return e.Stranded && e.Workload == w.String() })
 		})
 	}
-	ready, err := countReady(ctx, c, b.Workloads, countsFor(name))
+	b.ignore(m.Protection().IsBroken)
+	ready, err := countReady(ctx, c, b.Workloads, func(w workload, pod *corev1.Pod) bool { return countsFor(name)(w, pod) && !cluster.IsCrashing(pod) })
 	if err != nil {
 		return err
 	}
 	for i, w := range b.Workloads {
-		b.Workloads[i].Ready = ready[w.String()]
+		owner, _ := w.read(ctx, c) // without the template, the run also waits for a redeployed workload
+		b.Workloads[i].Ready, b.Workloads[i].Template = ready[w.String()], templateOf(owner)
 	}
 	if b.Services, err = servicesOn(ctx, c, name, b.Workloads); err != nil {
 		return err
@@ -95,7 +99,7 @@ func (m *Maintenance) record(ctx context.Context, c *cluster.Client, name string
 
 // recovered returns an error that names what has not recovered. It forgets the workloads that have
 // recovered, so that later calls read less.
-func (b *baseline) recovered(ctx context.Context, c *cluster.Client, node string) error {
+func (b *baseline) recovered(ctx context.Context, c *cluster.Client, node string, excuse func(workload, reason string)) error {
 	ready, err := countReady(ctx, c, b.Workloads, countsFor(node))
 	if err != nil {
 		return err
@@ -103,7 +107,15 @@ func (b *baseline) recovered(ctx context.Context, c *cluster.Client, node string
 	var missing []string
 	b.Workloads = slices.DeleteFunc(b.Workloads, func(w workload) bool {
 		now := ready[w.String()]
-		if now >= w.Ready || now+w.completed(ctx, c) >= min(w.Ready, w.desired(ctx, c)) {
+		done := now
+		if done < w.Ready {
+			done += w.completed(ctx, c)
+		}
+		if done >= w.Ready {
+			return true
+		}
+		if done >= w.desired(ctx, c) {
+			excuse(w.String(), endpoints.ChangedByOwner)
 			return true
 		}
 		missing = append(missing, fmt.Sprintf("%s has %d of %d ready pods", w, now, w.Ready))
@@ -182,22 +194,33 @@ func (w workload) completed(ctx context.Context, c *cluster.Client) (n int) {
 	return n
 }
 
-// desired returns how many pods the workload wants now, because it may have been scaled down or
-// deleted. It returns the previous number if it can't tell.
+// desired returns how many pods with the recorded template the workload wants now, because its owner
+// may have scaled, redeployed or deleted it. It returns the previous number if it can't tell.
 func (w workload) desired(ctx context.Context, c *cluster.Client) int {
-	want := 0
-	err := c.Each(ctx, cluster.Selection{APIVersion: w.APIVersion, Kind: w.Kind, Namespace: w.Namespace, Name: w.Name}, func(owner *unstructured.Unstructured) error {
-		if replicas, set, _ := unstructured.NestedInt64(owner.Object, "spec", "replicas"); set {
-			want = int(replicas)
-		} else {
-			want = w.Ready
-		}
-		return nil
-	})
+	owner, err := w.read(ctx, c)
 	if err != nil {
 		return w.Ready
 	}
-	return want
+	if owner == nil || owner.GetDeletionTimestamp() != nil || w.Template != "" && w.Template != templateOf(owner) {
+		return 0
+	}
+	if replicas, set, _ := unstructured.NestedInt64(owner.Object, "spec", "replicas"); set {
+		return int(replicas)
+	}
+	return w.Ready
+}
+
+func (w workload) read(ctx context.Context, c *cluster.Client) (*unstructured.Unstructured, error) {
+	return c.One(ctx, cluster.Selection{APIVersion: w.APIVersion, Kind: w.Kind, Namespace: w.Namespace, Name: w.Name})
+}
+
+func templateOf(owner *unstructured.Unstructured) string {
+	if owner == nil {
+		return ""
+	}
+	template, _, _ := unstructured.NestedFieldNoCopy(owner.Object, "spec", "template")
+	text, _ := json.Marshal(template) // it was decoded from JSON
+	return resource.SHA256(text)[:12]
 }
 
 // workloadsOn returns the workloads that have a ready pod on a node, except Jobs.
@@ -207,7 +230,7 @@ func workloadsOn(ctx context.Context, c *cluster.Client, node string) (all []wor
 		_, role := cluster.WorkloadOf(pod)
 		w := workload{APIVersion: owner.APIVersion, Kind: owner.Kind, Namespace: pod.Namespace, Name: owner.Name, Local: role == fact.NodeOnly}
 		helper := owner.Kind == "Pod" && owner.Name != pod.Name // it does not return under this owner
-		if role != fact.Job && !helper && cluster.IsServing(pod) && !slices.Contains(all, w) {
+		if role != fact.Job && !helper && cluster.IsSteady(pod) && !slices.Contains(all, w) {
 			all = append(all, w)
 		}
 	})
@@ -236,12 +259,12 @@ func servicesOn(ctx context.Context, c *cluster.Client, node string, workloads [
 	return services, err
 }
 
-func countsFor(node string) func(workload, string) bool {
-	return func(w workload, on string) bool { return !w.Local || on == node }
+func countsFor(node string) func(workload, *corev1.Pod) bool {
+	return func(w workload, pod *corev1.Pod) bool { return !w.Local || pod.Spec.NodeName == node }
 }
 
-// countReady returns the number of ready pods of each workload, on the nodes that count for it.
-func countReady(ctx context.Context, c *cluster.Client, workloads []workload, counts func(w workload, node string) bool) (map[string]int, error) {
+// countReady returns the number of ready pods that count for each workload.
+func countReady(ctx context.Context, c *cluster.Client, workloads []workload, counts func(workload, *corev1.Pod) bool) (map[string]int, error) {
 	ready, byName, namespaces := map[string]int{}, map[string]workload{}, map[string]bool{}
 	for _, w := range workloads {
 		byName[w.String()], namespaces[w.Namespace] = w, true
@@ -252,7 +275,7 @@ func countReady(ctx context.Context, c *cluster.Client, workloads []workload, co
 			if owner := metav1.GetControllerOf(pod); owner != nil && byName[name] == (workload{}) { // older baselines name the ReplicaSet of an Argo Rollout
 				name = workload{Kind: owner.Kind, Namespace: namespace, Name: owner.Name}.String()
 			}
-			if w, wanted := byName[name]; wanted && cluster.IsServing(pod) && counts(w, pod.Spec.NodeName) {
+			if w, wanted := byName[name]; wanted && cluster.IsServing(pod) && counts(w, pod) {
 				ready[name]++
 			}
 		})

@@ -27,6 +27,8 @@ type Maintenance struct {
 	*step.Session
 	out      sync.Map   // the nodes between Begin and End
 	settling sync.Mutex // only one node of a batch waits for the recovery
+	tainting sync.Once
+	tainted  bool
 }
 
 // Begin waits for the recovery of earlier nodes, runs the user's checks, and records the baseline.
@@ -51,6 +53,7 @@ func (m *Maintenance) Begin(ctx context.Context, node string, r plan.Rollout, re
 			return err
 		}
 	}
+	m.tainting.Do(func() { m.tainted = true; m.markPending(ctx, true) })
 	m.out.Store(node, true)
 	m.Services.Guard(node)
 	if _, current := parseBaseline(found.Annotations[baselineAnnotation]); resumed && current {
@@ -75,6 +78,26 @@ func (m *Maintenance) End(ctx context.Context, node string, r plan.Rollout, repo
 		return err
 	}
 	return checkOutages(ctx, m.Session, r.Batch...)
+}
+
+// Close removes the taints of the nodes that the run has not reached. Call it after the last step.
+func (m *Maintenance) Close(ctx context.Context) {
+	if m.tainted {
+		m.markPending(context.WithoutCancel(ctx), false)
+	}
+}
+
+// markPending only warns about an error, because the taint is only a preference.
+func (m *Maintenance) markPending(ctx context.Context, pending bool) {
+	for _, node := range m.Protection().Pending {
+		if out, begun := m.out.Load(node); begun && !out.(bool) {
+			continue // its uncordon has removed the taint
+		}
+		if err := m.Patch(ctx, func(ctx context.Context, c *cluster.Client) error { return c.MarkPending(ctx, node, pending) }); err != nil {
+			m.Fleet.Options.Log(fmt.Sprintf("Warning: the taint %s was not updated on all nodes; an apply removes it: %v", resource.PendingTaint, err))
+			return
+		}
+	}
 }
 
 // isOut reports whether this run or an interrupted one has taken a node out of service.
@@ -104,9 +127,9 @@ func (m *Maintenance) settle(ctx context.Context, selects func(string, fact.Node
 			continue
 		}
 		if b, current := parseBaseline(text); current && !m.returnsTo(b, &nodes[i]) {
-			b.ignore(m.Protection().Ignores)
+			b.ignore(m.Protection().Accepts) // a workload that an earlier run has broken still counts
 			err := await(ctx, m.Session, m.Fleet.Inventory.Rollout.RecoveryTimeout, "recovery_timeout", report, func(ctx context.Context, c *cluster.Client) error {
-				return b.recovered(ctx, c, name)
+				return b.recovered(ctx, c, name, m.Services.Excuse)
 			})
 			if err != nil {
 				return m.notRecovered(ctx, name, b, err)
@@ -190,7 +213,7 @@ func await(ctx context.Context, s *step.Session, limit time.Duration, setting st
 	for {
 		began := time.Now()
 		err := try(ctx, client)
-		if err == nil || errors.Is(err, cluster.ErrNoKind) {
+		if err == nil || isFinal(err) {
 			return err
 		}
 		if last == nil || ctx.Err() == nil && err.Error() != last.Error() {
@@ -204,3 +227,6 @@ func await(ctx context.Context, s *step.Session, limit time.Duration, setting st
 		}
 	}
 }
+
+// isFinal reports whether no further attempt of a wait can succeed.
+func isFinal(err error) bool { return errors.Is(err, cluster.ErrNoKind) || errors.As(err, new(*Error)) }

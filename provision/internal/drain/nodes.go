@@ -55,10 +55,17 @@ func (e Cluster) Drain(ctx context.Context, node string, report func(string)) er
 	if err != nil {
 		return err
 	}
-	limits := e.Protection()
-	err = client.DrainGuarded(ctx, node, cluster.Guard{Keep: limits.Keep, Last: limits.ExtendsAPI, Services: func(ctx context.Context, namespace string) (map[string][]string, error) {
-		return servicesOfPods(ctx, client, namespace)
-	}}, func(text string) { report(Topic + text) })
+	again := &forecast{Session: e.Session, node: node, drain: true}
+	err = client.DrainGuarded(ctx, node, cluster.Guard{
+		Keep: again.keep, Last: e.Protection().ExtendsAPI,
+		Check: func(ctx context.Context, kept []string) error { return again.check(ctx, client, kept) },
+		Services: func(ctx context.Context, namespace string) (map[string][]string, error) {
+			return servicesOfPods(ctx, client, namespace)
+		},
+	}, func(text string) { report(Topic + text) })
+	if hopeless, ok := errors.AsType[*Error](err); ok {
+		return hopeless
+	}
 	if failed, ok := errors.AsType[*cluster.DrainError](err); ok && len(failed.Kept) > 0 {
 		blocked := blockedBy(ctx, e.Session, err, "drain_timeout", failed.Kept)
 		if hint := failed.Hint(); hint != cluster.LastReplicaHint { // a budget blocks another pod

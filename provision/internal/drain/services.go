@@ -1,11 +1,14 @@
 package drain
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/internal/endpoints"
@@ -29,12 +32,10 @@ func servicesOfPods(ctx context.Context, c *cluster.Client, namespace string) (m
 // AwaitOtherPods waits until the pods that are still on a node can stop without an unannounced outage.
 // The pods on the other nodes of the batch don't count.
 func AwaitOtherPods(ctx context.Context, s *step.Session, node string, batch []string, report func(string)) error {
-	if err := await(ctx, s, s.Fleet.Scaled(step.GateTimeout), "cluster.timeout_factor", report, func(ctx context.Context, _ *cluster.Client) error {
-		return clientsReconnected(ctx, s)
-	}); err != nil {
+	if err := awaitProxies(ctx, s, node, report); err != nil {
 		return err
 	}
-	mayStop := s.Protection().MayStop
+	mayStop, again := s.Protection().MayStop, &forecast{Session: s, node: node}
 	var needy []string
 	err := await(ctx, s, s.Fleet.Inventory.Rollout.DrainTimeout, "drain_timeout", report, func(ctx context.Context, c *cluster.Client) error {
 		local, err := workloadsOn(ctx, c, node)
@@ -42,7 +43,9 @@ func AwaitOtherPods(ctx context.Context, s *step.Session, node string, batch []s
 			return err
 		}
 		local = slices.DeleteFunc(local, func(w workload) bool { return w.Local || mayStop(w.String()) })
-		ready, err := countReady(ctx, c, local, func(_ workload, on string) bool { return !slices.Contains(batch, on) })
+		ready, err := countReady(ctx, c, local, func(_ workload, pod *corev1.Pod) bool {
+			return !slices.Contains(batch, pod.Spec.NodeName) && !cluster.IsCrashing(pod)
+		})
 		if err != nil {
 			return err
 		}
@@ -63,18 +66,19 @@ func AwaitOtherPods(ctx context.Context, s *step.Session, node string, batch []s
 			}
 		}
 		if len(needy) > 0 {
-			return fmt.Errorf("%s has no ready replica on another node", needy[0])
+			return cmp.Or(again.check(ctx, c, needy), fmt.Errorf("%s has no ready replica on another node", needy[0]))
 		}
 		return nil
 	})
-	if err != nil {
+	if err != nil && !isFinal(err) {
 		return blockedBy(ctx, s, fmt.Errorf("the pods on %s can't stop: %w", node, err), "drain_timeout", needy)
 	}
-	return nil
+	return err
 }
 
 // checkOutages fails if a Service of the nodes has had an outage that the plan did not announce.
 func checkOutages(ctx context.Context, s *step.Session, nodes ...string) error {
+	s.Services.Reconsider(ctx)
 	unannounced, _ := s.Services.Failed(nodes...)
 	if len(unannounced) == 0 {
 		return nil
@@ -90,7 +94,8 @@ func awaitServices(ctx context.Context, s *step.Session, node string, report fun
 		return nil
 	}
 	var down []string
-	err := await(ctx, s, s.Fleet.Inventory.Rollout.RecoveryTimeout, "recovery_timeout", report, func(context.Context, *cluster.Client) error {
+	err := await(ctx, s, s.Fleet.Inventory.Rollout.RecoveryTimeout, "recovery_timeout", report, func(ctx context.Context, _ *cluster.Client) error {
+		s.Services.Reconsider(ctx)
 		unannounced, failed := s.Services.Failed(node)
 		if down = slices.DeleteFunc(failed, func(name string) bool { return !s.Protection().MustReturn(name) }); len(down) > 0 && len(unannounced) == 0 {
 			return fmt.Errorf("%s has no ready endpoint", down[0])

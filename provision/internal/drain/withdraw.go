@@ -16,17 +16,15 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/internal/endpoints"
 	"github.com/kinstall/kinstall/provision/internal/step"
 	"github.com/kinstall/kinstall/provision/shell"
 )
 
-// These limit the time in which proxies and load balancers react, and pods finish their requests.
-const (
-	shortestGrace = 5 * time.Second
-	longestGrace  = 30 * time.Second
-)
+// shortestGrace is the time in which proxies and load balancers react.
+const shortestGrace = 5 * time.Second
 
 // Withdraw takes a node out of external load balancers and its pods out of their Services, and lets
 // them finish their requests. StartKubelet and an uncordon undo it.
@@ -48,8 +46,10 @@ func Withdraw(ctx context.Context, s *step.Session, node string, report func(str
 		return errors.Join(&Error{fmt.Errorf("the pods on %s did not leave their Services: %w", node, err),
 			"`kinstall status` shows whether the controller manager works. " + acceptHint(w.stale)}, StartKubelet(ctx, s, node))
 	}
-	report(fmt.Sprintf("%sits pods have %s to finish their requests", Topic, w.grace))
-	time.Sleep(w.grace)
+	for left := w.grace; left > 0; left -= time.Second {
+		report(fmt.Sprintf("%sits pods have %s to finish their requests", Topic, left))
+		time.Sleep(time.Second)
+	}
 	return nil
 }
 
@@ -102,7 +102,7 @@ func (w *withdrawal) try(ctx context.Context, c *cluster.Client) error {
 			return
 		}
 		if seconds := pod.Spec.TerminationGracePeriodSeconds; isShared && seconds != nil {
-			w.grace = max(w.grace, min(longestGrace, time.Duration(*seconds)*time.Second))
+			w.grace = max(w.grace, min(fact.LongestGrace, time.Duration(*seconds)*time.Second))
 		}
 		errs = append(errs, markUnready(ctx, c, pod))
 	})

@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/provision/cluster"
@@ -31,6 +32,7 @@ type Endpoint struct {
 	Pod, Node string
 	Ready     bool
 	ports     []string
+	uid       types.UID
 }
 
 // Subject returns the name that a plan has for the Service NAMESPACE/NAME.
@@ -137,7 +139,7 @@ func parse(object *unstructured.Unstructured) slice {
 		// With publishNotReadyAddresses, the condition "ready" is always true.
 		is := e.Conditions
 		ready := (is.Ready == nil || *is.Ready) && (is.Serving == nil || *is.Serving) && (is.Terminating == nil || !*is.Terminating)
-		s.endpoints = append(s.endpoints, Endpoint{e.TargetRef.Name, *e.NodeName, ready, ports})
+		s.endpoints = append(s.endpoints, Endpoint{e.TargetRef.Name, *e.NodeName, ready, ports, e.TargetRef.UID})
 	}
 	return s
 }

@@ -1,18 +1,22 @@
 package endpoints
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/watch"
 
+	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/provision/cluster"
 )
@@ -32,14 +36,18 @@ type Outage struct {
 	Ongoing   bool // the Service was still down at the end
 }
 
-// Watcher measures the outages of all Services. A Service that never has a ready endpoint has no
-// outage. The methods of a nil Watcher do nothing.
+// Watcher measures the outages of all Services. A Service has no outage if it was broken before
+// the run, or if its owner has stopped its pods. The methods of a nil Watcher do nothing.
 type Watcher struct {
-	client    *cluster.Client
-	announced func(subject string) bool
-	log       func(string)
-	stop      func()
-	ports     map[string][]string // the partial ports that each Service had at first
+	client *cluster.Client
+	limits plan.Protection
+	log    func(string)
+	stop   func()
+	ports  map[string][]string // the partial ports that each Service had at first
+
+	origins    sync.Map    // the origin of each podName
+	named      sync.Map    // the workloads that Excuse has named
+	restarting atomic.Bool // the run restarts all workloads
 
 	mu         sync.Mutex
 	services   map[string]*service
@@ -49,6 +57,7 @@ type Watcher struct {
 type service struct {
 	slices map[string][]Endpoint
 	up     bool
+	last   []podName     // its ready pods, when it last had any
 	since  time.Time     // when the current outage began; zero if there is none
 	down   time.Duration // the sum of the outages that have ended
 	// guards holds the nodes in maintenance that had an endpoint, and whether an outage has begun since.
@@ -59,9 +68,17 @@ func (s *service) endpoints() []Endpoint {
 	return slices.Concat(slices.Collect(maps.Values(s.slices))...)
 }
 
+func (s *service) endOutage() { s.down, s.since = s.down+time.Since(s.since), time.Time{} }
+
+// AsAnnounced ends the messages about an outage that the plan has announced.
+const AsAnnounced = ", as announced"
+
 // Watch reads the Services, and follows them until Stop is called. It logs each outage at once.
-func Watch(ctx context.Context, c *cluster.Client, announced func(subject string) bool, log func(string), onPanic panics.Handler) (*Watcher, error) {
-	w := &Watcher{client: c, announced: announced, log: log, ports: map[string][]string{}, services: map[string]*service{}}
+func Watch(ctx context.Context, c *cluster.Client, limits plan.Protection, log func(string), onPanic panics.Handler) (*Watcher, error) {
+	w := &Watcher{client: c, limits: limits, log: log, ports: map[string][]string{}, services: map[string]*service{}}
+	if err := c.EachPod(ctx, "", "", func(pod *corev1.Pod) { w.origins.Store(podName{pod.Namespace, pod.Name, pod.UID}, originOf(pod)) }); err != nil {
+		return nil, err
+	}
 	version, err := w.list(ctx)
 	if err != nil {
 		return nil, err
@@ -156,6 +173,7 @@ func (w *Watcher) update(ctx context.Context, name string, all map[string][]Endp
 	if _, known := w.ports[name]; !known {
 		w.ports[name] = partialPorts(endpoints)
 	}
+	w.learn(ctx, name, endpoints)
 	w.measure(ctx, name, all)
 	for _, port := range w.ports[name] {
 		var some map[string][]Endpoint
@@ -169,6 +187,9 @@ func (w *Watcher) update(ctx context.Context, name string, all map[string][]Endp
 // measure notes the start or the end of an outage. It forgets a Service or port that was deleted.
 func (w *Watcher) measure(ctx context.Context, name string, all map[string][]Endpoint) {
 	deleted := len(all) == 0 && IsDeleted(ctx, w.client, name)
+	ready, before := readyPods(name, slices.Concat(slices.Collect(maps.Values(all))...)), w.services[name]
+	up := len(ready) > 0
+	begins := before != nil && before.up && !up && !w.limits.IsBroken(Subject(name)) && !w.excused(ctx, before.last)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if deleted {
@@ -179,24 +200,24 @@ func (w *Watcher) measure(ctx context.Context, name string, all map[string][]End
 		w.services[name] = &service{guards: map[string]bool{}}
 	}
 	s := w.services[name]
-	s.slices = all
-	_, up := ReadyOn(s.endpoints())
+	if s.slices, s.up = all, up; up {
+		s.last = ready
+	}
+	suffix := ""
+	if w.limits.MayStop(Subject(name)) {
+		suffix = AsAnnounced
+	}
 	switch {
-	case s.up && !up:
+	case begins:
 		s.since = time.Now()
 		for node := range s.guards {
 			s.guards[node] = true
 		}
-		if w.announced(Subject(name)) {
-			w.log("! " + Subject(name) + " has no ready endpoint, as announced")
-		} else {
-			w.log("! " + Subject(name) + " has no ready endpoint; the plan did not announce this")
-		}
+		w.log("! " + Subject(name) + " has no ready endpoint" + cmp.Or(suffix, "; the plan did not announce this"))
 	case up && !s.since.IsZero():
-		w.log(fmt.Sprintf("! %s is back after %.1f s", Subject(name), time.Since(s.since).Seconds()))
-		s.down, s.since = s.down+time.Since(s.since), time.Time{}
+		w.log(fmt.Sprintf("! %s is back after %.1f s%s", Subject(name), time.Since(s.since).Seconds(), suffix))
+		s.endOutage()
 	}
-	s.up = up
 }
 
 // AllNodes selects every Service in Guard and Failed.
@@ -204,6 +225,9 @@ const AllNodes = ""
 
 // Guard notes the Services that have a ready endpoint on a node, whose maintenance begins.
 func (w *Watcher) Guard(node string) {
+	if w != nil && node == AllNodes {
+		w.restarting.Store(true)
+	}
 	w.each(func(_ string, s *service) {
 		if on, _ := ReadyOn(s.endpoints(), node); (on || node == AllNodes) && !s.guards[node] {
 			s.guards[node] = false
@@ -218,10 +242,10 @@ func (w *Watcher) Failed(nodes ...string) (unannounced, down []string) {
 		if !slices.ContainsFunc(nodes, func(node string) bool { return s.guards[node] }) {
 			return
 		}
-		if !w.announced(Subject(name)) {
+		if !w.limits.MayStop(Subject(name)) {
 			unannounced = append(unannounced, Subject(name))
 		}
-		if !s.up {
+		if !s.since.IsZero() {
 			down = append(down, Subject(name))
 		}
 	})
@@ -236,7 +260,7 @@ func (w *Watcher) Stop() *Report {
 	w.stop()
 	r := &Report{Unobserved: w.unobserved}
 	w.each(func(name string, s *service) {
-		o := Outage{Service: name, Down: s.down, Announced: w.announced(Subject(name)), Ongoing: !s.since.IsZero()}
+		o := Outage{Service: name, Down: s.down, Announced: w.limits.MayStop(Subject(name)), Ongoing: !s.since.IsZero()}
 		if o.Ongoing {
 			o.Down += time.Since(s.since)
 		}

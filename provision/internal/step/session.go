@@ -34,6 +34,10 @@ type Session struct {
 	Stopping context.Context
 	// Services measures the outages of Services. It is nil unless the run stops pods.
 	Services *endpoints.Watcher
+	// Reconnecting is held while the nodes reconnect to a restarted API server. Reconnected maps a
+	// node to the time at which it was seen to have done that.
+	Reconnecting sync.Mutex
+	Reconnected  sync.Map
 
 	protect    sync.Once
 	protection plan.Protection
@@ -59,7 +63,7 @@ func (s *Session) Protection() plan.Protection {
 func (s *Session) WatchServices(ctx context.Context) error {
 	client, err := s.Kubernetes(ctx)
 	if err == nil {
-		s.Services, err = endpoints.Watch(ctx, client, s.Protection().MayStop, s.Fleet.Options.Log, s.Fleet.Options.OnPanic)
+		s.Services, err = endpoints.Watch(ctx, client, s.Protection(), s.Fleet.Options.Log, s.Fleet.Options.OnPanic)
 	}
 	if err != nil {
 		return fmt.Errorf("can't observe the Services, nothing was changed: %w", err)

@@ -119,7 +119,7 @@ func (r *reader) addPod(pod *corev1.Pod) {
 		return
 	}
 	p := fact.PlacedPod{
-		Node: pod.Spec.NodeName, Ready: cluster.IsServing(pod), Started: pod.CreationTimestamp.Time,
+		Node: pod.Spec.NodeName, Ready: cluster.IsSteady(pod), Crashing: cluster.IsCrashing(pod), Started: pod.CreationTimestamp.Time,
 		Requests: amounts(requests.PodRequests(pod, requests.PodResourcesOptions{})), NodeSelector: pod.Spec.NodeSelector, Tolerations: pod.Spec.Tolerations,
 	}
 	p.Workload, p.Role = cluster.WorkloadOf(pod)
@@ -127,6 +127,9 @@ func (r *reader) addPod(pod *corev1.Pod) {
 	p.Probed = slices.ContainsFunc(pod.Spec.Containers, func(c corev1.Container) bool { return c.ReadinessProbe != nil || c.StartupProbe != nil })
 	p.Services, p.Leads = r.services.of(pod), r.leaders[pod.Namespace+"/"+pod.Name]
 	p.Requests[corev1.ResourcePods] = 1000
+	if seconds := pod.Spec.TerminationGracePeriodSeconds; seconds != nil {
+		p.Grace = time.Duration(*seconds) * time.Second
+	}
 	if pod.Status.StartTime != nil {
 		p.Started = pod.Status.StartTime.Time
 	}

@@ -1,0 +1,86 @@
+package apply
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/workload"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// restartableProxies returns the value of workload.Protection.Proxies. A kube-proxy with a pending
+// change may restart only in its rolling update.
+func (d *Delta) restartableProxies() map[string]string {
+	inv, items := d.Plan.Inventory, model.ItemsByID(d.Items)
+	url := component.ProxyHealthz(inv)
+	urls := map[string]string{}
+	for _, h := range inv.Nodes() {
+		if url == "" || !component.OnProxied(inv, *h) || !d.Plan.Covers(h.Name) {
+			return nil
+		}
+		if unit, _ := d.Observed.Facts(h.Name).Unit(layout.KubeProxyUnit); !unit.Running() {
+			continue
+		}
+		if item := items[model.NewStepID(h.Name, layout.UnitID(layout.KubeProxyUnit))]; item != nil && item.Change.Changes() {
+			return nil
+		}
+		urls[h.Name] = url
+	}
+	return urls
+}
+
+// pendingNodes returns the nodes that are drained and then return to service, if there are several.
+func (d *Delta) pendingNodes() (nodes []string) {
+	for _, item := range d.Items {
+		reboot, _ := item.Step.Resource.(resource.Reboot)
+		if r := item.Step.Rollout; r != nil && r.Batch != nil && r.Evacuate != "" && !reboot.Finish && !reboot.Begun {
+			nodes = append(nodes, r.Evacuate)
+		}
+	}
+	if len(nodes) < 2 {
+		return nil
+	}
+	return nodes
+}
+
+// precautions announces what the maintenance of some nodes does besides its steps, and its fixed waits.
+func (d *Delta) precautions(nodes []workload.Maintenance) (risks []model.Problem) {
+	add := func(code, format string, args ...any) {
+		risks = append(risks, model.Problem{Code: code, Host: model.Cluster, Summary: fmt.Sprintf(format, args...)})
+	}
+	if d.pendingNodes() != nil {
+		add("nodes-tainted", "nodes get a PreferNoSchedule taint until their drain")
+	}
+	var waits []string
+	servers := d.Plan.Inventory.With(inventory.RoleMaster)
+	if slices.ContainsFunc(servers, func(h *inventory.Host) bool { return d.restartsBeforeDrain(h.Name, nodes) }) {
+		waits = append(waits, fmt.Sprintf("%s for new controllers", fact.ControllerStart))
+		if len(servers) == 1 && d.restartableProxies() != nil {
+			add("proxies-restarted", "kube-proxy may restart on each node, to reconnect to the restarted API server")
+		} else if len(servers) == 1 {
+			waits = append(waits, fmt.Sprintf("%s for the nodes to reconnect to the API server", fact.Reconnection))
+		}
+	}
+	if slices.ContainsFunc(nodes, func(m workload.Maintenance) bool { return m.Rest == workload.Stop }) {
+		waits = append(waits, fmt.Sprintf("%s on each node for the requests of pods that are not evicted", fact.LongestGrace))
+	}
+	if len(waits) > 0 {
+		add("fixed-waits", "waits up to %s", model.Enumerate(waits))
+	}
+	return risks
+}
+
+// restartsBeforeDrain reports whether a host's API server has just started, or does before the last node's maintenance.
+func (d *Delta) restartsBeforeDrain(host string, nodes []workload.Maintenance) bool {
+	pod, _ := d.Observed.Facts(host).Pod(layout.APIServerPod)
+	return pod.Age < fact.Reconnection ||
+		slices.ContainsFunc(nodes[:len(nodes)-1], func(m workload.Maintenance) bool { return m.Node == host && m.Rest == workload.Stop }) ||
+		slices.ContainsFunc(d.Items, func(item model.Item) bool {
+			return item.Step.Host == host && item.Step.ID().Kind() == resource.KindStaticPod && item.Change.Changes()
+		})
+}

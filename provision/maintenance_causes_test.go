@@ -1,0 +1,72 @@
+package provision
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/provision/internal/drain"
+	"github.com/kinstall/kinstall/provision/internal/endpoints"
+)
+
+// statefulSets creates StatefulSets that each have a Service, and one ready pod on node "a".
+func (w *addonWorld) statefulSets(t *testing.T, names ...string) {
+	t.Helper()
+	t.Cleanup(func() { w.kubectl(t, "delete statefulsets,services,endpointslices -l test") })
+	w.createObjects(t, "{apiVersion: v1, kind: Node, metadata: {name: a}}")
+	for _, name := range names {
+		w.createObjects(t, `{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: `+name+`, labels: {test: a}}, spec: {selector: {matchLabels: {a: b}},
+  template: {metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: i}]}}}}`)
+		w.readyPod(t, name+"-0", "StatefulSet "+name, "a", "")
+		w.serve(t, name, name+"-0")
+	}
+}
+
+func workloadAfterThePlan(t *testing.T, w *addonWorld) {
+	s, _ := w.session(t, "")
+	w.statefulSets(t, "late")
+	w.readyPod(t, "other", "Job other", "a", "restartPolicy: Never")
+	const want = "stopped before an outage that the plan did not announce:\nService default/late is down"
+	failsWith(t, drain.Node(t.Context(), s, drain.Cluster{Session: s}, "a", func(string) {}), want)
+	failsWith(t, drain.AwaitOtherPods(t.Context(), s, "a", []string{"a"}, func(string) {}), want)
+	w.expect(t, "", "get pods -o jsonpath={.items[*].metadata.deletionTimestamp}")
+}
+
+func causesOfOutages(t *testing.T, w *addonWorld) {
+	names := []string{"crashing", "zero", "deleted", "redeployed", "grown"}
+	w.statefulSets(t, names...)
+	w.kubectl(t, "label pods --all controller-revision-hash=old")
+	w.setStatus(t, "pod/crashing-0", `{"containerStatuses":[{"name":"c","state":{"waiting":{"reason":"CrashLoopBackOff"}}}]}`)
+	s, _ := w.session(t, `rollout { recovery_timeout = "5s" }`)
+	log := make(chan string, 20)
+	s.Fleet.Options.Log = func(line string) { log <- line }
+	m, batch, quiet := &drain.Maintenance{Session: s}, plan.Rollout{Batch: []string{"a"}}, func(string) {}
+	if err := errors.Join(s.WatchServices(t.Context()), m.Begin(t.Context(), "a", batch, quiet)); err != nil {
+		t.Fatal(err)
+	}
+	defer s.Services.Stop()
+	w.kubectl(t, "scale statefulset/zero --replicas 0")
+	w.kubectl(t, "scale statefulset/grown --replicas 2") // this explains no outage
+	w.kubectl(t, "delete statefulset/deleted")
+	w.kubectl(t, "set image statefulset/redeployed c=other")
+	w.setStatus(t, "statefulset/redeployed", `{"updateRevision":"new"}`)
+	w.kubectl(t, "delete pods --force zero-0 deleted-0 redeployed-0")
+	for i, want := range []string{"is crash-looping", endpoints.ChangedByOwner, endpoints.ChangedByOwner, endpoints.ChangedByOwner, "has no ready endpoint"} {
+		w.serve(t, names[i])
+		select {
+		case got := <-log:
+			failsWith(t, errors.New(got), names[i]+" "+want)
+		case <-time.After(time.Minute):
+			t.Fatalf("no message about %s", names[i])
+		}
+	}
+	w.serve(t, "grown", "grown-0")
+	if err := m.End(t.Context(), "a", batch, quiet); fmt.Sprint(err) != "Service default/grown had no ready endpoint, which the plan did not announce" {
+		t.Errorf("got %v, want only the outage of grown", err)
+	}
+	for len(log) > 0 {
+		failsWith(t, errors.New(<-log), "grown is back")
+	}
+}
