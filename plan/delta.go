@@ -144,10 +144,10 @@ func (d *Delta) Applied() map[string]time.Time {
 // ReplacesEtcdData reports whether the delta is that of a restore.
 func (d *Delta) ReplacesEtcdData() bool { return d.details.ReplacesData }
 
-// RevertedMembers returns the hosts' values of Observation.RevertedClusterID while the delta is being
-// applied. It returns nil unless the delta restores a reverted majority of etcd's members.
+// RevertedMembers returns the cluster ID in the data of each reverted etcd member. It returns nil
+// unless the delta is a restore that the cluster needs.
 func (d *Delta) RevertedMembers() map[string]uint64 {
-	if c := d.current(); c.ReplacesData && etcd.RevertedMajority(c.View) != nil {
+	if c := d.current(); c.ReplacesData && etcd.NeedsRestore(c.View) != nil {
 		return reverted.Members(c.View)
 	}
 	return nil

@@ -3,6 +3,7 @@ package provision
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/kinstall/kinstall/plan"
@@ -76,7 +77,7 @@ func (e *Executor) connect(delta *plan.Delta) {
 		Displace: takeover.Displace, HasRead: checks.HasRead, AwaitKubeletStart: cluster.AwaitKubeletStart,
 	}
 	api := &clusterapply.Appliers{Session: s, Nodes: nodes, WatchCrashes: cluster.WatchCrashes}
-	restorer := &restore.Appliers{Session: s, Files: files, Snapshots: e.Snapshots}
+	restorer := &restore.Appliers{Session: s, Files: files, Snapshots: e.Snapshots, Claim: e.claim}
 	maintenance := &drain.Maintenance{Session: s}
 	rebooter := &reboot.Appliers{Session: s, Checks: checks, Nodes: nodes, Maintenance: maintenance, UpgradePackages: installer.UpgradePackages}
 	migration := &migrate.Appliers{Session: s, Checks: checks, Nodes: nodes, Maintenance: maintenance, Install: addons.Interim}
@@ -88,7 +89,7 @@ func (e *Executor) connect(delta *plan.Delta) {
 	e.parts.begin = func(ctx context.Context) error {
 		e.parts.reverts, e.parts.beforeChange = revert.New(e.Fleet, delta), reset.NewOriginals(s, delta.Originals()).Save
 		api.AdmitReturning(ctx)
-		return rebooter.Begin(ctx)
+		return errors.Join(restorer.Begin(ctx), rebooter.Begin(ctx))
 	}
 	e.parts.appliers = byKind(
 		// These resources are applied on a host.
@@ -149,6 +150,7 @@ func (e *Executor) connect(delta *plan.Delta) {
 		apply(api.Drain),
 		apply(api.Rewrite),
 		apply(restorer.WorkloadRestart),
+		apply(restorer.RestoredObjects),
 		// These resources exist only as records in the state file.
 		apply(applyNothing[resource.Addon]),
 		apply(applyNothing[resource.Host]),

@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/panics"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
@@ -68,6 +70,16 @@ func (e *Executor) recordHostList(ctx context.Context) {
 		}
 	}
 	_ = e.flush(ctx, lived)
+}
+
+// claim writes the records of cluster-wide resources that have no step in this run.
+func (e *Executor) claim(ctx context.Context, records map[resource.ID]fact.Record) error {
+	for _, m := range e.stateHosts(plan.Cluster) {
+		for id, record := range records {
+			m.State.Put(id, record)
+		}
+	}
+	return e.flush(ctx, e.Fleet.HostsWith(inventory.RoleMaster))
 }
 
 // stateHosts returns the machines whose state files store the records for steps on the given host.

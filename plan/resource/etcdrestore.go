@@ -145,6 +145,29 @@ func (r EtcdRestore) Diff(facts fact.Set) (Change, error) {
 	return change, nil
 }
 
+// RestoredObjects finishes a restore. It looks for the objects that kinstall once applied, and that
+// the inventory no longer has. It deletes those that grant access, and leaves the others to the next plan.
+type RestoredObjects struct {
+	Restore fact.Restore
+	// Serving is true if etcd serves the cluster's latest data before the restore.
+	Serving bool
+	// HandedOver is true if some of those objects may belong to an add-on that has another owner now.
+	HandedOver bool
+}
+
+// ID implements Resource.
+func (RestoredObjects) ID() ID { return NewID(KindRestoredObjects, "all") }
+
+// Queries implements Resource.
+func (RestoredObjects) Queries() []fact.Query { return nil }
+
+// Diff implements Resource.
+func (RestoredObjects) Diff(fact.Set) (Change, error) {
+	change := Change{Action: Update}
+	change.because(Follows, "access that the inventory no longer grants ends; the next plan has the other objects that come back")
+	return change, nil
+}
+
 // WorkloadRestart restarts the workloads whose pods were started with an outdated CA bundle. Many
 // clients read the bundle only at startup, so they can't reach the API server until they are
 // restarted.

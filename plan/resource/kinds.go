@@ -75,6 +75,8 @@ const (
 	KindEtcdMember  Kind = "etcd-member"  // EtcdRemoval
 	KindDrain       Kind = "drain"        // Drain
 	KindRewrite     Kind = "rewrite"      // Rewrite
+	// KindRestoredObjects is the kind of RestoredObjects.
+	KindRestoredObjects Kind = "restored-objects"
 	// KindWorkloadRestart is the kind of WorkloadRestart.
 	KindWorkloadRestart Kind = "workload-restart"
 	// Only a record in the state file.
@@ -188,6 +190,7 @@ var descriptors = map[Kind]Descriptor{
 	KindLockFile:      {Scope: ScopeOperator},
 	KindEncryptionKey: {Scope: ScopeOperator},
 
+	KindRestoredObjects: {Scope: ScopeCluster},
 	KindWorkloadRestart: {Scope: ScopeCluster},
 
 	KindNode:     {Scope: ScopeCluster, Removable: true},

@@ -21,7 +21,7 @@ func appliedPath(host string, o plan.Observation, suffix string) string {
 	return filepath.Join(cache, "kinstall", "applied", resource.SHA256([]byte(host + " " + o.HostKey + " " + o.Facts.Host.MachineID))[:32]+suffix)
 }
 
-// revertedSuffix names the file with plan.Observation.RevertedClusterID.
+// revertedSuffix names the file with plan.Observation.RevertedClusterID, which earlier versions wrote.
 const revertedSuffix = ".reverted"
 
 func recallApplies(observed plan.Observed) {
@@ -35,18 +35,6 @@ func recallApplies(observed plan.Observed) {
 			}
 			observations[host] = o
 		}
-	}
-}
-
-func rememberReverted(observed plan.Observed, clusterIDs map[string]uint64) {
-	for host, id := range clusterIDs {
-		remember(appliedPath(host, observed.Hosts[host], revertedSuffix), strconv.FormatUint(id, 16))
-	}
-}
-
-func forgetReverted(observed plan.Observed) {
-	for host, o := range observed.Hosts {
-		_ = os.Remove(appliedPath(host, o, revertedSuffix))
 	}
 }
 

@@ -16,15 +16,10 @@ func TestRevertIsRememberedUntilSuccess(t *testing.T) {
 		recallApplies(observed)
 		return observed
 	}
-	rememberReverted(observe(), map[string]uint64{"a": math.MaxUint64})
+	remember(appliedPath("a", plan.Observation{}, ".reverted"), "ffffffffffffffff") // as 91c90e71 did
 	if hosts := observe().Hosts; hosts["a"].RevertedClusterID != math.MaxUint64 || hosts["b"].RevertedClusterID != 0 {
 		t.Errorf("after a failed restore: %+v", hosts)
 	}
-	forgetReverted(observe())
-	if a := observe().Hosts["a"]; a.RevertedClusterID != 0 {
-		t.Errorf("after a successful restore: %+v", a)
-	}
-	rememberReverted(observe(), map[string]uint64{"a": 1})
 	at := time.Unix(2000, 0)
 	rememberApply(observe(), map[string]time.Time{"a": at})
 	if a := observe().Hosts["a"]; a.RevertedClusterID != 0 || !a.Applied.Equal(at) {

@@ -95,13 +95,9 @@ type realFleet struct {
 // Apply implements Fleet.
 func (f *realFleet) Apply(ctx context.Context, d *plan.Delta, notify func(provision.Event)) (*provision.Report, error) {
 	executor := &provision.Executor{Fleet: f.Fleet, Releases: f.releases, Snapshots: f.snapshots, Notify: notify}
-	rememberReverted(d.Observed, d.RevertedMembers())
 	report, err := executor.Apply(ctx, d)
 	if err == nil {
 		rememberApply(d.Observed, d.Applied())
-		if d.ReplacesEtcdData() {
-			forgetReverted(d.Observed)
-		}
 	}
 	return report, err
 }

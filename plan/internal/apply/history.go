@@ -118,6 +118,18 @@ func (d *Delta) History() History {
 	return h
 }
 
+// HandedOver reports whether the inventory or the history shows that an add-on was left to another owner.
+func (d *Delta) HandedOver() bool {
+	log := d.storedHistory().log
+	settings := slices.AppendSeq(slices.Collect(maps.Keys(log.Settings)), maps.Keys(d.Plan.Fingerprints))
+	for _, a := range log.Applies {
+		for _, c := range a.Changes {
+			settings = append(settings, c.Setting)
+		}
+	}
+	return slices.ContainsFunc(settings, func(s string) bool { return strings.HasPrefix(s, "removed ") || strings.HasSuffix(s, ".install_once") })
+}
+
 // hostOfSetting returns the name of the host block that contains a setting, or "".
 func hostOfSetting(setting string) string {
 	rest, ok := strings.CutPrefix(setting, "host ")

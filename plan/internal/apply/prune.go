@@ -1,6 +1,8 @@
 package apply
 
 import (
+	"slices"
+
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/addon"
 	"github.com/kinstall/kinstall/plan/internal/layout"
@@ -19,6 +21,12 @@ type Orphans struct {
 func Prune(v model.View, addons *addon.Judge) Orphans {
 	network, other := findOrphans(v, addons.Expanded)
 	return Orphans{network, addons.Prune(other)}
+}
+
+// PruneExceptAddons is like Prune, but leaves all that an add-on had to the next apply.
+func PruneExceptAddons(v model.View, addons *addon.Judge) Orphans {
+	network, other := findOrphans(v, addons.Expanded)
+	return Orphans{network, addons.Prune(slices.DeleteFunc(other, func(item model.Item) bool { return item.Step.Resource.(resource.Orphan).OfAddon() }))}
 }
 
 // findOrphans returns the fields of Orphans. The resources in "expanded", such as the objects of

@@ -29,7 +29,7 @@ func (g Guard) CrashHint(host, log string) string {
 	if line == "" || blockedAccess.MatchString(line) || !hasHeldData(facts) || LacksLog(inv, facts) {
 		return ""
 	}
-	if problems := RevertedMajority(g.View); problems != nil {
+	if problems := NeedsRestore(g.View); problems != nil {
 		return problems[0].Hint
 	}
 	condition := "the member's data is damaged or was rolled back. "

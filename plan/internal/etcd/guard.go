@@ -44,7 +44,7 @@ func etcdDataQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 	if !h.Has(inventory.RoleEtcd) {
 		return nil
 	}
-	queries := []fact.Query{{Kind: fact.KindCondition, Name: DataQuery, Script: etcdDataScript, Args: []string{inv.Etcd.DataDir}}}
+	queries := []fact.Query{{Kind: fact.KindCondition, Name: DataQuery, Script: etcdDataScript, Args: []string{inv.Etcd.DataDir}}, {Kind: fact.KindFile, Name: fact.RestorePath, Content: true}}
 	if component.OnBackedUp(inv, h) {
 		queries = append(queries, fact.Query{Kind: fact.KindCondition, Name: HistoryQuery, Script: historyScript, Args: []string{inv.Backup.Directory}})
 	}
@@ -73,7 +73,7 @@ func (g Guard) addsEtcdHost(host string) bool {
 
 // DataProblems reports lost etcd data that an apply can't recover.
 func (g Guard) DataProblems() []model.Problem {
-	if problems := RevertedMajority(g.View); problems != nil {
+	if problems := NeedsRestore(g.View); problems != nil {
 		return problems // a member has newer data than the snapshots that the other hints restore
 	}
 	diverged, _ := g.CheckHistory(g.Observed.Cluster)

@@ -10,10 +10,10 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
-// RevertedMajority reports a problem if most members, but not all, went back in time. They can
+// revertedMajority reports a problem if most members, but not all, went back in time. They can
 // elect a leader that lacks committed writes. Raft assumes that this never happens, so the other
 // members keep their different data, and may still pass their health checks.
-func RevertedMajority(v model.View) []model.Problem {
+func revertedMajority(v model.View) []model.Problem {
 	inv := v.Plan.Inventory
 	if all := maps.Clone(v.Observed.Elsewhere); len(all) > 0 { // include the members that -limit excludes
 		maps.Copy(all, v.Observed.Hosts)
@@ -31,23 +31,11 @@ func RevertedMajority(v model.View) []model.Problem {
 		}
 	}
 	if len(others) == 0 || len(back) <= len(others) {
-		return partlyRestored(v)
+		return nil
 	}
 	return []model.Problem{{Code: reverted.CodeMajority, Host: model.Cluster,
 		Summary: fmt.Sprintf("etcd's members may have different data: %s went back in time, and can outvote %s", model.Enumerate(back), model.Enumerate(others)),
 		Hint: fmt.Sprintf("do not replace a member. Run `systemctl stop etcd` on %s now, because the others can overwrite the data there. Then copy it to all members with `%s`. "+
 			"You may lose the writes since the revert. To keep what the reverted members have now, use `-from %s`. See docs/guides/disaster-recovery.md#most-members-were-reverted",
 			model.Enumerate(others), model.RestoreCommand(inv, "-from", strings.Join(others, ",")), strings.Join(back, ","))}}
-}
-
-// partlyRestored reports a problem if the restore of a reverted majority has left enough members with
-// their old data to form a quorum.
-func partlyRestored(v model.View) []model.Problem {
-	oldData, _ := reverted.UnfinishedRestore(v)
-	if 2*len(oldData) <= len(v.Plan.Inventory.With(inventory.RoleEtcd)) {
-		return nil
-	}
-	return []model.Problem{{Code: reverted.CodeMajority, Host: model.Cluster,
-		Summary: "your restore has not replaced the etcd data of " + model.Enumerate(oldData) + ", and they can form a quorum with reverted data",
-		Hint:    "do not replace a member. Resume the restore with the command that it printed. See docs/guides/disaster-recovery.md#most-members-were-reverted"}}
 }

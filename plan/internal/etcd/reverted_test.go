@@ -46,6 +46,25 @@ func TestRevertedMajority(t *testing.T) {
 	}
 }
 
+func TestUnfinishedRestore(t *testing.T) {
+	inv := plantest.LoadDraft(t, plantest.Upgradable(36, 3))
+	w, p := plantest.Living(t, inv), plantest.CompileWith(t, inv, plantest.ModelCA())
+	restore := p.Restore(resource.Snapshot{SHA256: "x", Revision: 500, Path: "a.backup"})
+	c := plantest.NewEtcdCase(w, p)
+	record := plantest.RestoreBegins(c.Observed, c.Diff(restore))
+	plantest.ContainsInOrder(t, plantest.ProblemsText(c.Diff(p).Problems)) // no data was replaced
+	c.Facts("master-1").Put(fact.Key{Kind: fact.KindEtcdData, Name: layout.LogDirectory(inv)}, fact.EtcdData{MemberID: 1, ClusterID: record.ClusterID})
+	plantest.ContainsInOrder(t, plantest.ProblemsText(c.Diff(p).EtcdDataProblems()), "has not finished", " a.backup`", "-from master-1`")
+	if resumed := plantest.RestoreBegins(c.Observed, c.Diff(restore)); resumed.ClusterID != record.ClusterID {
+		t.Errorf("the restore %+v starts over as %+v", record, resumed)
+	}
+
+	c = plantest.NewEtcdCase(w, p) // a colleague has no evidence of the revert
+	plantest.RestoreBegins(c.Observed, wentBack(plantest.NewEtcdCase(w, p), "master-0", "master-1").Diff(restore))
+	plantest.ContainsInOrder(t, plantest.ProblemsText(c.Diff(p).EtcdDataProblems()), "has not finished")
+}
+
+// Earlier versions recorded such a restore only on the workstation.
 func TestRevertedMajorityAfterFailedRestore(t *testing.T) {
 	inv := plantest.LoadDraft(t, plantest.Upgradable(36, 3))
 	w, p := plantest.Living(t, inv), plantest.CompileWith(t, inv, plantest.ModelCA())
@@ -56,7 +75,7 @@ func TestRevertedMajorityAfterFailedRestore(t *testing.T) {
 		o.RevertedClusterID = id
 		c.Hosts[host] = o
 	}
-	plantest.ContainsInOrder(t, plantest.ProblemsText(c.Diff(p).EtcdDataProblems()), "can outvote master-2")
+	plantest.ContainsInOrder(t, plantest.ProblemsText(c.Diff(p).EtcdDataProblems()), "Resume the restore")
 
 	replaceData := func(host string) {
 		data, _ := c.Facts(host).EtcdData(layout.LogDirectory(inv))
@@ -64,7 +83,7 @@ func TestRevertedMajorityAfterFailedRestore(t *testing.T) {
 		c.Facts(host).Put(fact.Key{Kind: fact.KindEtcdData, Name: layout.LogDirectory(inv)}, data)
 	}
 	replaceData("master-0")
-	plantest.ContainsInOrder(t, plantest.ProblemsText(c.Diff(p).EtcdDataProblems()), "master-1 and master-2", "Resume the restore")
+	plantest.ContainsInOrder(t, plantest.ProblemsText(c.Diff(p).EtcdDataProblems()), "Resume the restore")
 
 	replaceData("master-1") // a colleague finishes the restore
 	replaceData("master-2")

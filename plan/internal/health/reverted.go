@@ -28,7 +28,7 @@ func (j *judge) revertedHosts() {
 			j.report(reverted.CodeHost, host, "went back in time: "+why, j.revertedHint(host)+"; see docs/guides/disaster-recovery.md#revert-a-vm-snapshot")
 		}
 	}
-	if len(members) == 0 || !j.Plan.Inventory.Kubernetes() || etcd.RevertedMajority(j.View) != nil {
+	if len(members) == 0 || !j.Plan.Inventory.Kubernetes() || etcd.NeedsRestore(j.View) != nil {
 		return
 	}
 	why := j.lostWrites()
@@ -54,7 +54,7 @@ func (j *judge) revertedHosts() {
 // revertedHint says how to bring a host forward.
 func (j *judge) revertedHint(host string) string {
 	inv := j.Plan.Inventory
-	if etcd.RevertedMajority(j.View) != nil {
+	if etcd.NeedsRestore(j.View) != nil {
 		return "a restore brings it forward"
 	}
 	hint := "`kinstall apply " + model.ShellWord(inv.Path) + "` brings it forward"

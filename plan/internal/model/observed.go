@@ -25,7 +25,7 @@ type Observation struct {
 	// zero if that is unknown.
 	Applied time.Time
 	// RevertedClusterID is the cluster ID in the data of a reverted etcd member. It is zero unless
-	// this workstation has an unfinished restore of that data.
+	// an earlier version of kinstall, which wrote no fact.Restore, began to replace that data.
 	RevertedClusterID uint64
 	Err               error // why the host could not be observed; the other fields are then empty
 }

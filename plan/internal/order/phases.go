@@ -132,7 +132,7 @@ var (
 	PhaseObjects = &Phase{
 		Title: "DNS", Name: "dns", Changes: "cluster DNS, and flannel if it runs as a DaemonSet", Check: "pods start on every node, reach each other and resolve names",
 		Gates: []resource.CheckKind{resource.CheckUsable},
-		Kinds: []resource.Kind{resource.KindObject, resource.KindWorkloadRestart},
+		Kinds: []resource.Kind{resource.KindObject, resource.KindWorkloadRestart, resource.KindRestoredObjects},
 	}
 	PhaseAddons = &Phase{
 		Title: "add-ons", Name: "addons", Changes: "the network policy controller, and the objects of `addon` blocks", Check: "their pods are ready",

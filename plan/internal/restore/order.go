@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/order"
@@ -19,6 +20,8 @@ var Rule = order.Rule{Name: "restore", Reason: "a restore copies the backup to a
 type steps struct {
 	members       []resource.EtcdRestore
 	backupLacksCA bool // the backup does not trust the current CA
+	required      bool // see fact.Restore
+	handedOver    bool // see resource.RestoredObjects
 }
 
 func (s steps) scheme() order.Scheme {
@@ -120,6 +123,13 @@ func (s steps) addSteps(g *order.Graph) {
 			item.Change.Reasons = []resource.Reason{{Cause: resource.Unknown, Text: "the cluster's objects will be those of the backup"}}
 		}
 	}
+	first := s.members[0]
+	add(model.Cluster, resource.RestoredObjects{
+		Restore:    fact.Restore{Backup: first.Snapshot.Path, SHA256: first.Snapshot.SHA256, Token: first.Token, Bump: first.Bump, ClusterID: first.ClusterID(), Required: s.required},
+		HandedOver: s.handedOver, Serving: first.Now != "" && !s.required,
+	}, slices.Concat(stopped, model.APIServerGates(g.Items), model.StepsOf(g.Items, func(item model.Item) bool {
+		return item.Step.Resource.ID() == layout.EtcdGateID || item.Step.ID().Kind() == resource.KindEtcdAccess
+	})))
 	restartControlPlane(g, s.members[0].Now != "")
 	g.Insert(slices.Concat(items, lostNodes(g, s.members[0].Snapshot.Contents)))
 	if s.backupLacksCA {

@@ -40,7 +40,7 @@ func (Planner) StoredQueries(*model.Index, model.Observed) []fact.Query { return
 // data. All members start as a new cluster, and the API is down until then.
 func (r Planner) Diff(current model.View) *apply.Delta {
 	v, p := current, current.Plan
-	members := r.etcdRestores(p, current.Observed)
+	members := r.etcdRestores(current)
 	v.Observed = beforeRestore(current.Observed, members)
 
 	d := apply.Check(v, r.Snapshot.Size, "")
@@ -69,8 +69,8 @@ func (r Planner) Diff(current model.View) *apply.Delta {
 
 	addons := addon.Compare(v, items, d.Upgrade != nil)
 	apply.ActivateGates(addons.Items, func(resource.ID) bool { return true })
-	d.ReplacesData, d.Scheme = true, steps{members, r.backupLacksCA(p)}.scheme()
-	d.Arrange(addons, apply.Prune(v, addons))
+	d.ReplacesData, d.Scheme = true, steps{members, r.backupLacksCA(p), etcd.NeedsRestore(current) != nil, d.HandedOver()}.scheme()
+	d.Arrange(addons, apply.PruneExceptAddons(v, addons))
 	turns, risks := rolling.Schedule(v, d.Items, rolling.Options{Upgrade: d.Upgrade, APIDown: true, Shared: etcdFiles})
 	d.Turns, d.Risks = turns, append(d.Risks, risks...)
 
@@ -96,22 +96,15 @@ func (r Planner) Destructive(d *apply.Delta) []model.DestructiveChange {
 	}, d.Losses()...)
 }
 
-// maxBumps limits a search in etcdRestores. To resume an interrupted restore, that function must
-// find out which multiple of RevisionBump the restore used, so it tries each multiple up to this
-// limit. A cluster that is restored daily for years stays below the limit.
-const maxBumps = 2000
-
 // etcdRestores returns the restore operation for each etcd member, in inventory order.
 //
 // The restored cluster gets a new cluster token, and therefore a new cluster ID. This prevents
 // members with old data from joining it.
 //
-// The token is not random. It is derived from the snapshot, the revision bump and the previous
-// cluster ID. After an interruption, the next restore can therefore compute the same token. It
-// recognizes the members that are already restored, and restores the remaining members with that
-// token.
-func (r Planner) etcdRestores(p *model.Index, observed model.Observed) []resource.EtcdRestore {
-	inv := p.Inventory
+// The token is derived from the snapshot, the revision bump and the previous cluster ID. A resumed
+// restore takes it from the record, and so recognizes the members that are already restored.
+func (r Planner) etcdRestores(v model.View) []resource.EtcdRestore {
+	inv, observed := v.Plan.Inventory, v.Observed
 	seed := resource.EtcdSnapshot{Snapshot: r.Snapshot, Members: map[string][]string{}, Directory: inv.Etcd.DataDir, Owner: hardening.EtcdUser, Log: layout.LogDirectory(inv)}
 	var had []uint64 // each member's current cluster ID, or 0 without data
 	for _, h := range inv.With(inventory.RoleEtcd) {
@@ -120,27 +113,19 @@ func (r Planner) etcdRestores(p *model.Index, observed model.Observed) []resourc
 		data, _ := facts.EtcdData(seed.Log) // ignore the error: checkRestore reports unreachable members
 		had = append(had, data.ClusterID)
 	}
-	after := func(cluster uint64, bumps int64) resource.EtcdSnapshot {
-		next := seed
-		next.Bump = bumps * etcd.RevisionBump
-		next.Token = fmt.Sprintf("%s-%s", inv.Cluster.Name, resource.SHA256(fmt.Appendf(nil, "%s %x %d", seed.Snapshot.SHA256, cluster, bumps))[:16])
-		return next
-	}
 	now, seen := "", seed.Snapshot.Seen
 	if found, err := observed.Cluster.EtcdMembers(); err == nil && found.Revision != 0 {
 		now, seen = fmt.Sprintf("revision %d, now", found.Revision), max(seen, found.Revision)
 	}
-	begins := after(slices.Max(had), 1+(max(seen-seed.Snapshot.Revision, 0)+etcd.RevisionBump-1)/etcd.RevisionBump)
-	for _, cluster := range had {
-		for bumps := range int64(maxBumps) {
-			if next := after(cluster, bumps+1); slices.Contains(had, next.ClusterID()) { // some members are already restored with this token
-				begins = next
-			}
-		}
+	bumps := 1 + (max(seen-seed.Snapshot.Revision, 0)+etcd.RevisionBump-1)/etcd.RevisionBump
+	seed.Bump = bumps * etcd.RevisionBump
+	seed.Token = fmt.Sprintf("%s-%s", inv.Cluster.Name, resource.SHA256(fmt.Appendf(nil, "%s %x %d", seed.Snapshot.SHA256, slices.Max(had), bumps))[:16])
+	if begun := etcd.UnfinishedRestore(v); begun != nil && begun.SHA256 == seed.Snapshot.SHA256 && slices.Contains(had, begun.ClusterID) {
+		seed.Token, seed.Bump = begun.Token, begun.Bump
 	}
 	var members []resource.EtcdRestore
 	for _, h := range inv.With(inventory.RoleEtcd) {
-		member := begins
+		member := seed
 		member.Name = h.Name
 		members = append(members, resource.EtcdRestore{EtcdSnapshot: member, Now: now})
 	}

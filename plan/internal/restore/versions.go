@@ -14,7 +14,7 @@ import (
 // catchesUp reports whether an upgrade only gives etcd members and reverted hosts the versions that
 // the other hosts already run. A restore must do that, because an apply needs a working etcd.
 // Members need no proof of a revert, because an interrupted restore may have overwritten it.
-// With a reverted majority, all hosts may catch up, because an apply would be refused.
+// If an apply would be refused, all hosts may catch up.
 func catchesUp(v model.View, u *upgrade.Upgrade) bool {
 	if u == nil || slices.ContainsFunc(u.Software, func(s upgrade.Upgraded) bool {
 		readsData := s.Name == upgrade.Kubernetes || s.Name == "etcd"
@@ -22,7 +22,7 @@ func catchesUp(v model.View, u *upgrade.Upgrade) bool {
 	}) {
 		return false
 	}
-	if _, unfinished := reverted.UnfinishedRestore(v); unfinished || etcd.RevertedMajority(v) != nil {
+	if etcd.NeedsRestore(v) != nil {
 		return true
 	}
 	others := v.Observed

@@ -60,8 +60,9 @@ func TestRestoreOfRevertedMajority(t *testing.T) {
 	plantest.ContainsInOrder(t, plantest.ProblemsText(d.Risks), "etcd 3.7.5", "without a drain")
 
 	// The restore is interrupted after it has replaced the data of one, two or all members.
-	for host, id := range d.RevertedMembers() {
-		observed.Hosts[host] = plan.Observation{Facts: observed.Facts(host), RevertedClusterID: id}
+	plantest.RestoreBegins(observed, d)
+	for host := range d.RevertedMembers() {
+		observed.Hosts[host] = plan.Observation{Facts: observed.Facts(host)}
 	}
 	for _, host := range []string{"master-0", "master-1", "master-2"} {
 		observed.Facts(host).Put(fact.Key{Kind: fact.KindEtcdData, Name: layout.LogDirectory(inv)}, fact.EtcdData{MemberID: 98, ClusterID: 99})

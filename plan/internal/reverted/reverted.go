@@ -33,9 +33,6 @@ func Evidence(v model.View, host string) string {
 	if names := keys.Replaced(v, host); len(names) > 0 {
 		return "it is older than pki/, because it still has " + keyset.Describe(names[0]) + " from before a rotation"
 	}
-	if id := v.Observed.Hosts[host].RevertedClusterID; id != 0 && id == clusterID(v, host) {
-		return "your restore has not yet replaced its old etcd data"
-	}
 	return lostApply(v.Observed.Hosts[host])
 }
 
@@ -45,8 +42,7 @@ func clusterID(v model.View, host string) uint64 {
 	return data.ClusterID
 }
 
-// Members returns the values of model.Observation.RevertedClusterID for a restore that begins now. A
-// restore overwrites the other evidence before it replaces the data, and may fail in between.
+// Members returns the cluster ID in the data of each reverted etcd member.
 func Members(v model.View) map[string]uint64 {
 	ids := map[string]uint64{}
 	for _, h := range v.Plan.Inventory.With(inventory.RoleEtcd) {
@@ -55,23 +51,6 @@ func Members(v model.View) map[string]uint64 {
 		}
 	}
 	return ids
-}
-
-// UnfinishedRestore reports whether this workstation began to restore a reverted majority, and has
-// not succeeded yet. It also returns the members that still have their old data.
-func UnfinishedRestore(v model.View) (oldData []string, unfinished bool) {
-	ids := map[uint64]bool{}
-	for _, o := range v.Observed.Hosts {
-		if o.RevertedClusterID != 0 {
-			ids[o.RevertedClusterID] = true
-		}
-	}
-	for _, h := range v.Plan.Inventory.With(inventory.RoleEtcd) {
-		if ids[clusterID(v, h.Name)] {
-			oldData = append(oldData, h.Name)
-		}
-	}
-	return oldData, len(ids) > 0
 }
 
 // lostApply describes the apply of this workstation that a host lacks, or returns "".

@@ -52,12 +52,12 @@ func (ap *Appliers) RemoveEtcdKeys(ctx context.Context, _ *step.Task, o resource
 }
 
 // EtcdAccess writes the desired etcd users and roles, and deletes unwanted ones. If etcd was
-// unavailable at plan time, the plan could not show these deletions. In that case no user or role
-// is deleted.
+// unavailable at plan time, the plan could not show these deletions. In that case only a restore
+// deletes them, because its backup may have brought them back.
 func (ap *Appliers) EtcdAccess(ctx context.Context, t *step.Task, a resource.EtcdAccess) (fact.Record, error) {
 	members, config, err := ap.Etcd(ctx)
 	if err != nil {
 		return fact.Record{}, err
 	}
-	return fact.Record{}, cluster.WriteEtcdAccess(ctx, members, config, a, t.Change.Action != resource.Deferred)
+	return fact.Record{}, cluster.WriteEtcdAccess(ctx, members, config, a, t.Change.Action != resource.Deferred || ap.Delta.ReplacesEtcdData())
 }

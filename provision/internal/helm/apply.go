@@ -39,9 +39,9 @@ type Controls struct {
 	ignored func(*unstructured.Unstructured) [][]string // see Chart.Ignored
 }
 
-// revisionLabel marks a revision that kinstall has created. Its value is the revision's number,
+// RevisionLabel marks a revision that kinstall has created. Its value is the revision's number,
 // because `helm upgrade` and `helm rollback` copy labels to their own revisions.
-const revisionLabel = "kinstall.io/revision"
+const RevisionLabel = "kinstall.io/revision"
 
 // The options type selects the operation that Chart.run performs.
 type options struct {
@@ -164,7 +164,7 @@ func (c *Client) Apply(ctx context.Context, p *Plan, controls Controls) (fingerp
 		return nil
 	}}
 	revision, err := chart.run(config, options{upgrade: p.Action == fact.Upgrade, dryRun: action.DryRunNone, skipHooks: p.skipHooks,
-		labels: map[string]string{revisionLabel: strconv.Itoa(p.Revision + 1)}})
+		labels: map[string]string{RevisionLabel: strconv.Itoa(p.Revision + 1)}})
 	if err != nil {
 		return "", nil, err
 	}

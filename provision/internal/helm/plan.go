@@ -138,7 +138,7 @@ func (p *Plan) read(history []*release.Release) error {
 		if i == 0 {
 			p.Revision, p.Status, p.Installed = r.Version, r.Info.Status.String(), title(r.Chart)
 			p.placeholder, p.ClientSide = isPlaceholder(history[len(history)-1]), r.ApplyMethod != string(release.ApplyMethodServerSideApply)
-			p.OwnRevision, _ = strconv.Atoi(r.Labels[revisionLabel])
+			p.OwnRevision, _ = strconv.Atoi(r.Labels[RevisionLabel])
 			p.ManifestDigest = digest([]byte(r.Manifest))[:fingerprintDigits]
 		}
 		if r.Info.Status == status.StatusUninstalled {

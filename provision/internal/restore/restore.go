@@ -28,6 +28,10 @@ type Appliers struct {
 	*step.Session
 	Files     *transfer.Service
 	Snapshots Snapshots
+	// Claim adds records to the state files of the control-plane nodes.
+	Claim func(context.Context, map[resource.ID]fact.Record) error
+
+	before map[identity]bool // kinstall's objects and releases before the restore; nil if they are unknown
 }
 
 // EtcdSnapshot uploads the snapshot to an etcd host, and builds a new etcd data directory from

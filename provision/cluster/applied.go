@@ -1,0 +1,97 @@
+package cluster
+
+import (
+	"context"
+	"strconv"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/discovery"
+	"k8s.io/client-go/kubernetes/scheme"
+	"k8s.io/client-go/tools/pager"
+
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/internal/helm"
+)
+
+// Applied is what kinstall has put into a cluster, according to the cluster itself.
+type Applied struct {
+	Objects  []resource.Object  // without manifests
+	Releases []resource.Release // those whose last revision is kinstall's
+	Unread   []string           // the kinds that could not be listed
+}
+
+// Applied searches all kinds. It omits the objects that a GitOps tool has taken over. It does not wait
+// for a custom or aggregated API, because its pods may not be running.
+func (c *Client) Applied(ctx context.Context) (found Applied, err error) {
+	var lists []*metav1.APIResourceList
+	if err := c.retry(ctx, "list the kinds", nil, func(context.Context) (err error) {
+		lists, err = discovery.NewDiscoveryClient(c.kinds.client).ServerPreferredResources()
+		if discovery.IsGroupDiscoveryFailedError(err) {
+			return nil // an aggregated API, which has its own storage
+		}
+		return err
+	}); err != nil {
+		return found, err
+	}
+	releases := map[[2]string]metav1.ObjectMeta{} // the Secret of each one's last revision
+	for _, list := range discovery.FilteredBy(discovery.SupportsAllVerbs{Verbs: []string{"list", "delete"}}, lists) {
+		version, _ := schema.ParseGroupVersion(list.GroupVersion)
+		for _, r := range list.APIResources {
+			var objects []resource.Object
+			read := func(ctx context.Context) error {
+				objects = nil
+				return pager.New(func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
+					return c.metadata.Resource(version.WithResource(r.Name)).List(ctx, o)
+				}).EachListItem(ctx, metav1.ListOptions{}, func(item runtime.Object) error {
+					meta := item.(*metav1.PartialObjectMetadata).ObjectMeta
+					if key := [2]string{meta.Namespace, meta.Labels["name"]}; r.Kind == "Secret" && revisionOf(meta) > revisionOf(releases[key]) {
+						releases[key] = meta
+					} else if isOwn(meta, version.WithKind(r.Kind)) {
+						objects = append(objects, resource.Object{APIVersion: list.GroupVersion, Kind: r.Kind, Namespace: meta.Namespace, Name: meta.Name})
+					}
+					return nil
+				})
+			}
+			switch {
+			case r.Kind == "Event":
+			case scheme.Scheme.IsGroupRegistered(version.Group):
+				if err := c.retry(ctx, "list "+r.Name, nil, read); err != nil {
+					return found, err
+				}
+			case read(ctx) != nil:
+				found.Unread = append(found.Unread, r.Name+"."+version.Group)
+			}
+			found.Objects = append(found.Objects, objects...)
+		}
+	}
+	for key, meta := range releases {
+		if meta.Labels[helm.RevisionLabel] == meta.Labels["version"] && meta.Labels["status"] != "uninstalled" {
+			found.Releases = append(found.Releases, resource.Release{Namespace: key[0], Name: key[1]})
+		}
+	}
+	return found, nil
+}
+
+// revisionOf returns the revision that a Secret of Helm stores, or 0 for another Secret.
+func revisionOf(meta metav1.ObjectMeta) int {
+	if meta.Labels["owner"] != "helm" {
+		return 0
+	}
+	n, _ := strconv.Atoi(meta.Labels["version"])
+	return n
+}
+
+func isOwn(meta metav1.ObjectMeta, kind schema.GroupVersionKind) bool {
+	if meta.Annotations[resource.AppliedAnnotation] == "" || revisionOf(meta) > 0 {
+		return false
+	}
+	live := &unstructured.Unstructured{}
+	live.SetGroupVersionKind(kind)
+	live.SetLabels(meta.Labels)
+	live.SetAnnotations(meta.Annotations)
+	live.SetManagedFields(meta.ManagedFields)
+	return appliedBy(live, FieldManager) && gitOpsTool(live) == ""
+}

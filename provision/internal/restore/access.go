@@ -1,0 +1,66 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/cluster"
+)
+
+// endAccess deletes the bindings and tokens among the returned objects and releases. A binding that only
+// pods use stays, because the removal of an add-on may need its controller.
+func endAccess(ctx context.Context, c *cluster.Client, returned, wanted map[identity]bool) (revoked []resource.ID, err error) {
+	var grants []resource.ID
+	used := map[rbacv1.Subject]bool{}
+	err = c.EachPod(ctx, "", "", func(pod *corev1.Pod) {
+		used[rbacv1.Subject{Kind: rbacv1.ServiceAccountKind, Namespace: pod.Namespace, Name: pod.Spec.ServiceAccountName}] = true
+	})
+	rbac := rbacv1.SchemeGroupVersion.String()
+	for _, s := range []cluster.Selection{{APIVersion: rbac, Kind: "ClusterRoleBinding"}, {APIVersion: rbac, Kind: "RoleBinding"}, {APIVersion: "v1", Kind: "Secret"}} {
+		err = errors.Join(err, c.Each(ctx, s, func(o *unstructured.Unstructured) error {
+			id := resource.Object{APIVersion: s.APIVersion, Kind: s.Kind, Namespace: o.GetNamespace(), Name: o.GetName()}.ID()
+			release := resource.Release{Namespace: o.GetAnnotations()["meta.helm.sh/release-namespace"], Name: o.GetAnnotations()["meta.helm.sh/release-name"]}
+			if !wanted[identityOf(id)] && (returned[identityOf(id)] || returned[identityOf(release.ID())]) && grantsAccess(o, used) {
+				grants = append(grants, id)
+			}
+			return nil
+		}))
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range grants {
+		if name, ok := resource.AdministratorOf(id); ok {
+			err = c.ApplyObject(ctx, resource.FormerAdministrator(name, time.Now()), nil)
+		}
+		if err = errors.Join(err, c.DeleteObject(ctx, id)); err != nil {
+			return revoked, err
+		}
+		revoked = append(revoked, id)
+	}
+	return revoked, nil
+}
+
+func grantsAccess(o *unstructured.Unstructured, used map[rbacv1.Subject]bool) bool {
+	if o.GetAnnotations()["helm.sh/resource-policy"] == "keep" { // the removal has kept it too
+		return false
+	}
+	if o.GetKind() == "Secret" {
+		return o.Object["type"] == string(corev1.SecretTypeServiceAccountToken) || o.Object["type"] == string(corev1.SecretTypeBootstrapToken)
+	}
+	var binding rbacv1.RoleBinding
+	_ = runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, &binding) // the API server has validated it
+	return slices.ContainsFunc(binding.Subjects, func(s rbacv1.Subject) bool {
+		s.Namespace = cmp.Or(s.Namespace, o.GetNamespace())
+		return !used[s]
+	})
+}

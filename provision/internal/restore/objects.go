@@ -1,0 +1,145 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision/cluster"
+	"github.com/kinstall/kinstall/provision/internal/step"
+)
+
+// An identity names an object or a Helm release, whatever its API version.
+type identity struct{ group, kind, namespace, name string }
+
+func identityOf(id resource.ID) identity {
+	o, ok := resource.ParseObjectID(id)
+	if !ok {
+		return identity{name: string(id)}
+	}
+	if resource.ClusterScoped(o.Group(), o.Kind) {
+		o.Namespace = ""
+	}
+	return identity{o.Group(), o.Kind, cmp.Or(o.Namespace, metav1.NamespaceDefault), o.Name}
+}
+
+// recordsOf returns the records that make the next plan delete what was found. They are those of an
+// add-on, so that the plan keeps namespaces and volumes, and announces any loss of data.
+func recordsOf(found cluster.Applied) map[resource.ID]fact.Record {
+	records := map[resource.ID]fact.Record{}
+	for _, o := range found.Objects {
+		if o.Addon = true; !strings.HasPrefix(o.Name, resource.FormerAdministrator("", time.Time{}).Name) {
+			records[o.ID()] = o.Remembered()
+		}
+	}
+	for _, r := range found.Releases {
+		records[r.ID()] = r.Remembered("")
+	}
+	return records
+}
+
+// readBefore sets ap.before, if the API answers.
+func (ap *Appliers) readBefore(ctx context.Context) {
+	_ = ap.Patch(ctx, func(ctx context.Context, c *cluster.Client) error {
+		if _, err := c.Resource(corev1.SchemeGroupVersion.WithResource("namespaces")).Get(ctx, metav1.NamespaceSystem, metav1.GetOptions{}); err != nil {
+			return err // without the retries of Applied
+		}
+		found, err := c.Applied(ctx)
+		if err == nil && len(found.Unread) == 0 {
+			ap.before = map[identity]bool{}
+			for id := range recordsOf(found) {
+				ap.before[identityOf(id)] = true
+			}
+		}
+		return err
+	})
+}
+
+// sortOut deals with kinstall's objects and releases that the inventory no longer has.
+func (ap *Appliers) sortOut(ctx context.Context, handedOver bool) error {
+	ctx, cancel := ap.Fleet.WithTimeout(ctx, step.GateTimeout)
+	defer cancel()
+	c, err := ap.API(ctx)
+	if err != nil {
+		return err
+	}
+	found, err := c.Applied(ctx)
+	if err != nil {
+		return err
+	}
+	wanted, recorded := ap.known()
+	records, returned := recordsOf(found), map[identity]bool{}
+	var uncertain []resource.ID
+	for id := range records {
+		switch key := identityOf(id); {
+		case wanted[key]:
+		case recorded[key], key.kind == "ClusterRoleBinding" && strings.HasPrefix(key.name, "kinstall:"):
+			returned[key] = true
+		case ap.before[key]: // it was handed over, or kept when its add-on was removed
+		case ap.before == nil && key.kind == "CustomResourceDefinition": // it may be a chart's
+		case ap.before == nil && handedOver:
+			uncertain = append(uncertain, id)
+		default:
+			returned[key] = true
+		}
+	}
+	revoked, err := endAccess(ctx, c, returned, wanted)
+	ap.name("Deleted, because the inventory no longer grants this access: %s", revoked)
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(records, func(id resource.ID, _ fact.Record) bool {
+		return !returned[identityOf(id)] || slices.Contains(revoked, id)
+	})
+	ap.name("In the backup, but not in the inventory: %s. The next plan treats them as removed; add to the inventory what must stay", slices.Collect(maps.Keys(records)))
+	ap.name("Warning: not in the inventory, and left alone, because their add-on may have been handed over: %s. Delete those that nobody owns", uncertain)
+	if len(found.Unread) > 0 {
+		ap.Fleet.Options.Log("Warning: can't check whether objects of these kinds came back: " + strings.Join(found.Unread, ", "))
+	}
+	maps.DeleteFunc(records, func(id resource.ID, _ fact.Record) bool { return recorded[identityOf(id)] })
+	return ap.Claim(ctx, records)
+}
+
+// known returns what the inventory has or leaves to another owner, and what the state files list.
+func (ap *Appliers) known() (wanted, recorded map[identity]bool) {
+	wanted, recorded = map[identity]bool{}, map[identity]bool{}
+	for _, s := range ap.Delta.Plan.Steps {
+		if s.Host == plan.Cluster {
+			wanted[identityOf(s.Resource.ID())] = true
+		}
+	}
+	for _, host := range ap.Fleet.HostsWith(inventory.RoleMaster) {
+		for id, record := range ap.Facts(host).Host.State.Resources {
+			key := identityOf(resource.ID(id))
+			recorded[key] = true
+			wanted[key] = wanted[key] || slices.ContainsFunc(ap.Fleet.Inventory.RemovedAddons, func(a *inventory.RemovedAddon) bool { return a.Name == record.Addon })
+		}
+	}
+	return wanted, recorded
+}
+
+// name logs a list of objects and releases, unless it is empty.
+func (ap *Appliers) name(format string, ids []resource.ID) {
+	var titles []string
+	for _, id := range ids {
+		if o, ok := resource.ParseObjectID(id); ok {
+			titles = append(titles, o.Title())
+		} else {
+			titles = append(titles, "Helm release "+id.Name())
+		}
+	}
+	if slices.Sort(titles); len(titles) > 0 {
+		ap.Fleet.Options.Log(fmt.Sprintf(format, strings.Join(titles, ", ")))
+	}
+}
