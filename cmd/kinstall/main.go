@@ -14,6 +14,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"os/user"
 	"runtime/debug"
 	"syscall"
 
@@ -30,6 +31,9 @@ var version, date string
 func main() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(plan.GCPercent)
+	}
+	if me, err := user.Current(); err == nil && os.Getenv("HOME") == "" { // as in a systemd service without User=
+		_ = os.Setenv("HOME", me.HomeDir)
 	}
 	klog.SetSlogLogger(slog.New(slog.DiscardHandler)) // Discard client-go's log, which repeats the errors that it returns.
 	slog.SetDefault(slog.New(slog.DiscardHandler))    // Discard Helm's log, which may quote secret chart values.

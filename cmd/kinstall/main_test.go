@@ -147,6 +147,9 @@ func (th *testHarness) run(args ...string) int {
 			return th.fleet
 		}}, nil, nil
 	}
+	b.PrepareStatus = func(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock, secret pipeline.Passphrase) (*pipeline.Prepared, hcl.Diagnostics, error) {
+		return b.Prepare(ctx, inv, lock, secret, "")
+	}
 	b.PrepareReset = func(inv *inventory.Inventory, how resource.Reset, _ pipeline.Passphrase) (*pipeline.Prepared, error) {
 		th.plan(inv)
 		for _, o := range th.fleet.observed.Hosts {

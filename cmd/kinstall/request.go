@@ -83,6 +83,7 @@ type survey struct {
 	pipeline.Survey
 	brief      bool                // if true, print only a summary of the plan and the progress; see isBrief
 	sources    []saved.Source      // the inputs of the plan
+	unread     []string            // the inputs of a partial request that have placeholders
 	close      func()              // releases the locks and closes the connections
 	passphrase pipeline.Passphrase // the passphrase of the CA keys; prompts at most once
 }
@@ -104,7 +105,7 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 		return nil, err
 	}
 	hosts, leave := a.connect(c, compiled, become, r.snapshots)
-	s := &survey{Survey: pipeline.Survey{Fleet: hosts}, passphrase: secret, sources: slices.Concat(l.Sources, compiled.Sources), close: leave}
+	s := &survey{Survey: pipeline.Survey{Fleet: hosts}, passphrase: secret, sources: slices.Concat(l.Sources, compiled.Sources), unread: slices.Concat(l.Unread, compiled.Unread), close: leave}
 	if err := a.observe(c, r, l, p, s, description); err != nil {
 		s.close()
 		return nil, err
@@ -115,7 +116,7 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 // loadChecked reads the inventory and the files that it names, and checks the flags against it.
 func (a *app) loadChecked(c *cli.Context, r request) (*pipeline.Loaded, error) {
 	l := a.read(r)
-	if l.Inventory != nil {
+	if l.Inventory != nil && !r.Partial {
 		// Drop the warnings about unreadable files, because compiling reports such a file as an error.
 		problems := a.backend.Check(c.Context, l.Inventory, l.Files)
 		l.Diags = append(l.Diags, slices.DeleteFunc(problems, func(d *hcl.Diagnostic) bool { return d.Severity == hcl.DiagWarning })...)
@@ -197,7 +198,7 @@ func (a *app) observe(c *cli.Context, r request, l *pipeline.Loaded, p *plan.Pla
 	if err := cmp.Or(checkForgotten(c, p.Departures(observed), r.Forget), pipeline.PanicIn(observed)); err != nil {
 		return err
 	}
-	if pipeline.HasInvalidChart(l.Inventory, observed) {
+	if !r.Partial && pipeline.HasInvalidChart(l.Inventory, observed) {
 		done()
 		if err := a.diagnoseFor(c, l.Files, pipeline.RenderCharts(ctx, l.Inventory)); err != nil {
 			return err

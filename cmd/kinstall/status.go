@@ -8,12 +8,14 @@ import (
 	"os"
 	"time"
 
+	"github.com/hashicorp/hcl/v2"
 	"github.com/urfave/cli/v2"
 
 	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/cmd/internal/pipeline"
 	"github.com/kinstall/kinstall/cmd/internal/support"
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/status"
 	"github.com/kinstall/kinstall/provision/localfile"
@@ -62,6 +64,10 @@ func (a *app) runStatus(c *cli.Context) error {
 	if err := checkStatusFlags(c); err != nil {
 		return err
 	}
+	r.Partial = true
+	r.compile = func(inv *inventory.Inventory, lock *inventory.Lock, secret pipeline.Passphrase) (*pipeline.Prepared, hcl.Diagnostics, error) {
+		return a.backend.PrepareStatus(ctx, inv, lock, secret)
+	}
 	r.adapt = func(_ *pipeline.Prepared, p *plan.Plan) (*plan.Plan, error) {
 		return p.Ask(status.QueriesFor(p.Inventory)...), nil
 	}
@@ -71,7 +77,7 @@ func (a *app) runStatus(c *cli.Context) error {
 	}
 	defer s.close()
 	for {
-		doc := status.New(s.Delta, s.Fleet.Look(ctx, s.Delta, status.Checks(s.Delta)))
+		doc := status.NewWithout(s.Delta, s.Fleet.Look(ctx, s.Delta, status.Checks(s.Delta)), s.unread)
 		if ctx.Err() != nil {
 			return ctx.Err() // the last checks were canceled
 		}

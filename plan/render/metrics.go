@@ -24,7 +24,9 @@ func Metrics(w io.Writer, doc status.Document) error {
 	number := map[bool]float64{true: 1}
 
 	gauge("healthy", "1 if the status has no finding.")(number[doc.Well])
-	gauge("planned_changes", "The number of changes that an apply would make.")(float64(doc.Changes))
+	if len(doc.Unread) == 0 {
+		gauge("planned_changes", "The number of changes that an apply would make.")(float64(doc.Changes))
+	}
 	if !doc.Time.IsZero() {
 		gauge("status_timestamp_seconds", "When the hosts were queried.")(seconds(doc.Time))
 	}

@@ -148,7 +148,11 @@ func (t *text) hosts(doc status.Document) {
 		if h.RebootRequired != "" {
 			node = strings.TrimPrefix(node+", reboot required", ", ")
 		}
-		row(h.Name, fmt.Sprintf("%+.2f s", h.ClockAhead), disk, fmt.Sprint(h.Changes), node)
+		changes := fmt.Sprint(h.Changes)
+		if len(doc.Unread) > 0 {
+			changes = "?"
+		}
+		row(h.Name, fmt.Sprintf("%+.2f s", h.ClockAhead), disk, changes, node)
 	}
 	if rest := len(doc.Hosts) - len(shown); rest > 0 {
 		t.line(span{plain, fmt.Sprintf("and %s; -json lists them", english.Count(rest, "more host"))})
@@ -212,7 +216,9 @@ func (t *text) parts(doc status.Document) {
 	if doc.Changes > 0 {
 		changes = english.Count(doc.Changes, "change")
 	}
-	if slices.ContainsFunc(doc.Findings, func(f status.Finding) bool { return f.Code == "api-down" || f.Code == "api-unknown" }) {
+	if len(doc.Unread) > 0 {
+		changes = "not compared"
+	} else if slices.ContainsFunc(doc.Findings, func(f status.Finding) bool { return f.Code == "api-down" || f.Code == "api-unknown" }) {
 		changes = "unknown without the API" // each object would count as a change
 	} else if slices.ContainsFunc(doc.Hosts, func(h status.Host) bool { return h.Error != "" }) {
 		changes += " on the reachable hosts"

@@ -38,7 +38,9 @@ func (j *judge) health() {
 func (j *judge) problems() {
 	known := slices.Clone(j.doc.Findings)
 	for _, p := range j.Problems {
-		if !slices.ContainsFunc(known, func(f Finding) bool {
+		if j.mayBeFromPlaceholder(p) {
+			j.doc.Problems--
+		} else if !slices.ContainsFunc(known, func(f Finding) bool {
 			return p.Code == "etcd-full" && f.Code == "etcd-alarm" || f.Code == p.Code && (len(f.Hosts) == 0 || slices.Contains(f.Hosts, p.Host))
 		}) {
 			j.find(Warning, p.Code, p.Host, p.Summary, p.Hint)

@@ -16,7 +16,7 @@ import (
 )
 
 // FormatVersion is the version of the JSON document. The rules of render.FormatVersion apply.
-const FormatVersion = "1.7"
+const FormatVersion = "1.8"
 
 // Document is the status of a cluster. Text from hosts is included without escaping.
 type Document struct {
@@ -34,6 +34,8 @@ type Document struct {
 	Changes  int       `json:"changes"`
 	// Problems is the number of problems that block an apply.
 	Problems int `json:"problems"`
+	// Unread lists the inputs that could not be read. If there are any, no changes are counted.
+	Unread []string `json:"unread,omitempty"`
 	// Notes are informational and do not make the cluster unhealthy.
 	Notes []string `json:"notes,omitempty"`
 }
@@ -122,12 +124,15 @@ type judge struct {
 
 // New builds the status of a cluster. The delta supplies the state of the hosts. The map has the
 // error of each failed health check; see Checks.
-func New(d *plan.Delta, failed map[resource.Check]error) Document {
+func New(d *plan.Delta, failed map[resource.Check]error) Document { return NewWithout(d, failed, nil) }
+
+// NewWithout is like New, for a plan that has placeholders for the named inputs.
+func NewWithout(d *plan.Delta, failed map[resource.Check]error, unread []string) Document {
 	inv := d.Plan.Inventory
 	j := &judge{Delta: d, inventory: inv, file: model.ShellWord(inv.Path), failed: failed, programs: programsInTrouble(d)}
 	j.doc = Document{
 		FormatVersion: FormatVersion, Cluster: inv.Cluster.Name, Findings: []Finding{}, Hosts: []Host{}, Ends: []End{},
-		Changes: d.Summary().Changes() + len(d.Later), Problems: len(d.Problems),
+		Changes: d.Summary().Changes() + len(d.Later), Problems: len(d.Problems), Unread: unread,
 	}
 	if inv.Kubernetes() {
 		j.doc.Version = inv.Cluster.Version
@@ -159,12 +164,14 @@ func New(d *plan.Delta, failed map[resource.Check]error) Document {
 		j.otherPrograms()
 		j.ends()
 		j.reboots()
+		j.outdatedInventory()
 		j.problems()
 		j.partialLosses()
 		for _, p := range j.IdlePolicies() {
 			j.doc.Notes = append(j.doc.Notes, p.Summary)
 		}
 	}
+	j.unreadInputs()
 	j.linkCauses()
 	if len(j.doc.Findings) > 0 {
 		hide := d.Redactor()

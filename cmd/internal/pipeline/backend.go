@@ -23,12 +23,13 @@ import (
 // Backend holds the functions through which the commands call other packages. Tests replace these
 // functions with fakes.
 type Backend struct {
-	Load         func(path string, o inventory.Options) (*inventory.Inventory, *inventory.Lock, hcl.Diagnostics)
-	Check        func(_ context.Context, _ *inventory.Inventory, files map[string]*hcl.File) hcl.Diagnostics
-	Prepare      func(_ context.Context, _ *inventory.Inventory, _ *inventory.Lock, _ Passphrase, advance string) (*Prepared, hcl.Diagnostics, error)
-	PrepareReset func(*inventory.Inventory, resource.Reset, Passphrase) (*Prepared, error)
-	Kubeconfig   func(_ context.Context, _ *inventory.Inventory, _ Passphrase, _ Login, compare func(*plan.Plan) error) ([]byte, error)
-	Connect      func(*inventory.Inventory) Connector // for commands that compile no plan
+	Load          func(path string, o inventory.Options) (*inventory.Inventory, *inventory.Lock, hcl.Diagnostics)
+	Check         func(_ context.Context, _ *inventory.Inventory, files map[string]*hcl.File) hcl.Diagnostics
+	Prepare       func(_ context.Context, _ *inventory.Inventory, _ *inventory.Lock, _ Passphrase, advance string) (*Prepared, hcl.Diagnostics, error)
+	PrepareStatus func(context.Context, *inventory.Inventory, *inventory.Lock, Passphrase) (*Prepared, hcl.Diagnostics, error)
+	PrepareReset  func(*inventory.Inventory, resource.Reset, Passphrase) (*Prepared, error)
+	Kubeconfig    func(_ context.Context, _ *inventory.Inventory, _ Passphrase, _ Login, compare func(*plan.Plan) error) ([]byte, error)
+	Connect       func(*inventory.Inventory) Connector // for commands that compile no plan
 }
 
 // Connector creates the fleet, which manages the SSH connections to the hosts. The Snapshots
@@ -57,7 +58,7 @@ type Fleet interface {
 
 // Real returns the production backend.
 func Real() Backend {
-	return Backend{Load: inventory.Load, Check: Check, Prepare: prepare, PrepareReset: prepareReset, Kubeconfig: Kubeconfig,
+	return Backend{Load: inventory.Load, Check: Check, Prepare: prepare, PrepareStatus: prepareStatus, PrepareReset: prepareReset, Kubeconfig: Kubeconfig,
 		Connect: func(inv *inventory.Inventory) Connector { return connectTo(inv, nil, nil, false) }}
 }
 

@@ -31,6 +31,8 @@ type Request struct {
 	saved.Options
 	Lock         func() ([]byte, error) // if not nil, supplies the lock file's content instead of the file on disk
 	Availability bool                   // warn about single points of failure
+	// Partial accepts that secrets and the files that the inventory names may be missing.
+	Partial bool
 }
 
 // Loaded is the result of reading an inventory.
@@ -41,6 +43,7 @@ type Loaded struct {
 	Files     map[string]*hcl.File // source text for diagnostics
 	Paths     []string             // every file that the loader requested, including missing ones
 	Sources   []saved.Source       // the contents of those files, and the values of variables
+	Unread    []string             // the inputs of a partial request that have placeholders
 }
 
 // Read loads an inventory. The caller must print or check the diagnostics.
@@ -65,10 +68,16 @@ func (b Backend) Read(r Request, environ []string, now time.Time) *Loaded {
 		encrypted[path] = true
 		return addon.Decrypt(path, content)
 	}
-	l.Inventory, l.Lock, l.Diags = b.Load(r.File, inventory.Options{
+	options := inventory.Options{
 		Vars: r.Vars, VarFiles: r.VarFiles, Env: environ, Files: l.Files, ReadFile: read, Availability: r.Availability, Now: now,
 		Encrypted: func(path string) bool { return encrypted[path] }, Sensitive: redact.Declare,
-	})
+	}
+	l.Inventory, l.Lock, l.Diags = b.Load(r.File, options)
+	if options.Unread = "unread-"; r.Partial && l.Diags.HasErrors() {
+		if inv, lock, diags := b.Load(r.File, options); !diags.HasErrors() {
+			l.Inventory, l.Lock, l.Diags, l.Unread = inv, lock, diags, []string{"the sensitive variables"}
+		}
+	}
 	maps.DeleteFunc(l.Files, func(path string, _ *hcl.File) bool { return encrypted[path] }) // diagnostics must not quote them
 	if l.Inventory != nil {
 		l.Inventory.Artifacts.Source = cmp.Or(r.Source, l.Inventory.Artifacts.Source)

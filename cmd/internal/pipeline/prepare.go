@@ -18,6 +18,7 @@ import (
 	"github.com/kinstall/kinstall/plan/saved"
 	"github.com/kinstall/kinstall/provision/addon"
 	"github.com/kinstall/kinstall/provision/archive"
+	"github.com/kinstall/kinstall/provision/pki"
 	"github.com/kinstall/kinstall/provision/release"
 )
 
@@ -28,6 +29,7 @@ type Prepared struct {
 	Charts  map[string]*addon.Chart // keyed by add-on name
 	Connect Connector
 	Keys    archive.Keys // the keys in the pki directory, which a backup is checked against
+	Unread  []string     // the inputs that PrepareStatus has replaced with placeholders
 }
 
 // prepare compiles the inventory into a plan. It first opens the pki directory, and fetches the
@@ -41,10 +43,6 @@ func prepare(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock
 	if err != nil {
 		return nil, nil, err
 	}
-	present, err := inventory.ReadFile(inventory.LockPath(inv.Path))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, nil, err
-	}
 	releases, digests, err := Releases(ctx, inv, lock)
 	if err != nil {
 		return nil, nil, err
@@ -55,7 +53,14 @@ func prepare(ctx context.Context, inv *inventory.Inventory, lock *inventory.Lock
 			return nil, nil, fmt.Errorf("can't read a file that the inventory references: %w", err)
 		}
 	}
-	proposed := plan.ProposeLock(inv, *lock, digests)
+	return compile(inv, plan.ProposeLock(inv, *lock, digests), pkiStore, releases, files, charts)
+}
+
+func compile(inv *inventory.Inventory, proposed inventory.Lock, pkiStore *pki.Store, releases *release.Store, files map[string][]byte, charts map[string]*addon.Chart) (*Prepared, hcl.Diagnostics, error) {
+	present, err := inventory.ReadFile(inventory.LockPath(inv.Path))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, nil, err
+	}
 	if isNewCluster(inv, present, pkiStore) {
 		proposed.GracefulShutdown = true
 	}
