@@ -34,7 +34,7 @@ func (a *app) saveKubeconfig(c *cli.Context, s *survey) error {
 	}
 	command := fmt.Sprintf("kinstall kubeconfig %s -out %s", inv.Path, path)
 	if _, err := os.Lstat(path); err == nil {
-		fmt.Fprintf(a.Err, "%s already exists and was not overwritten. To replace it: %s -force\n", path, command)
+		fmt.Fprintf(a.Err, "%s already exists and was not overwritten. To add the cluster to it: %s -merge\n", path, command)
 		return nil
 	}
 	// The plan has already checked that pki/ is current.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/cmd/internal/pipeline"
+	"github.com/kinstall/kinstall/cmd/kinstall/internal/kubeconfig"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -44,6 +45,9 @@ revoked. It expires after the duration that -valid sets.`,
   kinstall kubeconfig lab.hcl -admin anna -out kubeconfig
   kubectl --kubeconfig kubeconfig get nodes
 
+  # Add the cluster to ~/.kube/config.
+  kinstall kubeconfig lab.hcl -admin anna -merge
+
   # Use a kubeconfig without saving it.
   kubectl --kubeconfig <(kinstall kubeconfig lab.hcl) get nodes
 
@@ -53,8 +57,9 @@ revoked. It expires after the duration that -valid sets.`,
   kinstall kubeconfig lab.hcl -user anna -group developers -valid 8h \
       -namespace shop -out anna.kubeconfig`,
 		Flags: joined([]cli.Flag{
-			&cli.StringFlag{Name: "out", Usage: "`FILE` write the kubeconfig to this file, which only you can read; the file must not exist unless you pass -force"},
-			&cli.BoolFlag{Name: "force", Usage: "overwrite an existing file"},
+			&cli.StringFlag{Name: "out", Usage: "`FILE` write the kubeconfig to this file, which only you can read; the file must not exist unless you pass -merge or -force"},
+			&cli.BoolFlag{Name: "force", Usage: "overwrite an existing file; with -merge, only the entries that have the same names"},
+			&cli.BoolFlag{Name: "merge", Usage: "add the cluster to $KUBECONFIG, ~/.kube/config or the file of -out, and keep the other entries"},
 			&cli.StringFlag{Name: "admin", Usage: "`NAME` create the kubeconfig for this name in authorization.administrators"},
 			&cli.StringFlag{Name: "user", Usage: "`NAME` create the kubeconfig for this user instead of an administrator"},
 			&cli.StringSliceFlag{Name: "group", Usage: "`GROUP,…` the groups of the user"},
@@ -78,9 +83,9 @@ func (a *app) kubeconfig(c *cli.Context) error {
 		return err
 	}
 	path := c.String("out")
-	if path != "" && !c.Bool("force") {
+	if path != "" && !c.Bool("force") && !c.Bool("merge") {
 		if _, err := os.Lstat(path); err == nil {
-			return exit.Usage("add -force to replace it", "%s already exists and was not overwritten", path)
+			return exit.Usage("add -merge to keep its other clusters, or -force to replace it", "%s already exists and was not overwritten", path)
 		}
 	}
 	become, err := a.becomePassword(c)
@@ -94,6 +99,13 @@ func (a *app) kubeconfig(c *cli.Context) error {
 	})
 	if err != nil {
 		return err
+	}
+	if c.Bool("merge") {
+		context, err := kubeconfig.Merge(config, path, c.Bool("force"))
+		if err != nil {
+			return err
+		}
+		return a.print("Merged. The context is " + context + "; select it with kubectl's --context, or `kubectl config use-context`.\n")
 	}
 	if path == "" {
 		_, err := a.Out.Write(config)

@@ -1,0 +1,54 @@
+package kubeconfig
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"k8s.io/client-go/tools/clientcmd"
+
+	"github.com/kinstall/kinstall/provision/pki"
+)
+
+func TestMerge(t *testing.T) {
+	t.Chdir(t.TempDir())
+	config := func(cluster, server, ca, namespace, key string) []byte {
+		return pki.KubeconfigWithNodes(cluster, server, nil, "", namespace, []byte(ca), nil, []byte(key))
+	}
+	if err := errors.Join(os.WriteFile("first", config("other", "o", "o", "", "1"), 0o644), os.WriteFile("second", config("prod", "p", "p", "shop", "2"), 0o644)); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("KUBECONFIG", "missing:first:second")
+	for _, c := range []struct {
+		name   string
+		config []byte
+		force  bool
+		want   string // FILE CONTEXT SERVER NAMESPACE KEY; or the error
+	}{
+		{"a rotated CA", config("prod", "p", "new", "", "3"), false, "first other o  1, second prod p shop 3"},
+		{"a new cluster", config("test", "t", "t", "", "4"), false, "first other o  1, second prod p shop 3, first test t  4"},
+		{"a namesake", config("prod", "x", "x", "", "5"), false, "another cluster or login: cluster prod"},
+		{"a namesake with -force", config("prod", "x", "x", "", "5"), true, "first other o  1, second prod x shop 5, first test t  4"},
+	} {
+		_, refused := Merge(c.config, "", c.force)
+		all, err := clientcmd.NewDefaultClientConfigLoadingRules().Load()
+		if err != nil || all.CurrentContext != "other" {
+			t.Fatalf("%s: %v, %v", c.name, all, err)
+		}
+		var got []string
+		for _, name := range slices.Sorted(maps.Keys(all.Contexts)) {
+			login := all.AuthInfos[all.Contexts[name].AuthInfo]
+			got = append(got, strings.Join([]string{login.LocationOfOrigin, name, all.Clusters[name].Server, all.Contexts[name].Namespace, string(login.ClientKeyData)}, " "))
+		}
+		if text := fmt.Sprint(strings.Join(got, ", "), refused); !strings.Contains(text, c.want) {
+			t.Errorf("%s: got %q, want %q", c.name, text, c.want)
+		}
+	}
+	if info, err := os.Stat("second"); err != nil || info.Mode() != 0o600 {
+		t.Errorf("the file with the key: %v, %v", info, err)
+	}
+}
