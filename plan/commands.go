@@ -84,8 +84,13 @@ func (p *Plan) Rotate(ca string) *Plan {
 
 // RenewalsOnly returns a plan that reissues the certificates that are due. It applies no other
 // change, and is not recorded in the apply history.
-func (p *Plan) RenewalsOnly() *Plan {
-	other := p.with(takeover.Afterwards{Planner: renew.Planner{}, Command: "a renewal"})
+func (p *Plan) RenewalsOnly() *Plan { return p.renewing(renew.Planner{}) }
+
+// RenewNow is like RenewalsOnly, but also reissues the certificates that are not due.
+func (p *Plan) RenewNow() *Plan { return p.renewing(renew.Planner{All: true}) }
+
+func (p *Plan) renewing(planner renew.Planner) *Plan {
+	other := p.with(takeover.Afterwards{Planner: planner, Command: "a renewal"})
 	other.inputs.Fingerprints = nil
 	return other
 }

@@ -44,6 +44,7 @@ func hostFlags() []cli.Flag {
 		&cli.StringSliceFlag{Name: "forget", Usage: "`HOST,…` treat these hosts as permanently lost, and do not connect to them; remove them from the inventory first (docs/guides/hosts.md)"},
 		&cli.BoolFlag{Name: "reset", Usage: "reset the hosts that were removed from the inventory, and delete their data (docs/guides/uninstall.md)"},
 		&cli.BoolFlag{Name: "renewals-only", Usage: "renew the certificates that are due, and apply no other change (docs/guides/certificates.md)"},
+		&cli.BoolFlag{Name: "renew-now", Usage: "like -renewals-only, but also renew the certificates that are not due"},
 		acceptOutageFlag(),
 	}, connectionFlags()...)
 }

@@ -51,8 +51,10 @@ func requestFor(c *cli.Context, file string) (request, error) {
 	} else if content, err := readSavedPlan(file); err == nil && content != nil {
 		return request{}, exit.Usage(fmt.Sprintf("view it with kinstall show %s, or apply it with kinstall apply %s", file, file), "%s is a saved plan, not an inventory", file)
 	}
-	if c.Bool("renewals-only") && (c.IsSet("forget") || c.Bool("reset")) {
-		return request{}, exit.Usage("remove hosts in a separate apply", "kinstall %s: -renewals-only can't be used with -forget or -reset", c.Command.Name)
+	for _, flag := range []string{"renewals-only", "renew-now"} {
+		if c.Bool(flag) && (c.IsSet("forget") || c.Bool("reset")) {
+			return request{}, exit.Usage("remove hosts in a separate apply", "kinstall %s: -%s can't be used with -forget or -reset", c.Command.Name, flag)
+		}
 	}
 	vars, err := assignments(c.Command, c.StringSlice("var"))
 	if err != nil {
@@ -61,7 +63,7 @@ func requestFor(c *cli.Context, file string) (request, error) {
 	source, err := unpack(c.Context, c.StringSlice("bundle"))
 	return request{Request: pipeline.Request{File: file, Vars: vars, Source: source, Options: saved.Options{
 		Limit: list(c.StringSlice("limit")), Forget: list(c.StringSlice("forget")), AcceptOutages: list(c.StringSlice("accept-outage")),
-		Reset: c.Bool("reset"), SkipUnreachable: c.Bool("skip-unreachable"), RenewalsOnly: c.Bool("renewals-only"), VarFiles: c.StringSlice("var-file"),
+		Reset: c.Bool("reset"), SkipUnreachable: c.Bool("skip-unreachable"), RenewalsOnly: c.Bool("renewals-only"), RenewNow: c.Bool("renew-now"), VarFiles: c.StringSlice("var-file"),
 	}}}, err
 }
 
@@ -151,7 +153,9 @@ func (a *app) compile(c *cli.Context, r request, l *pipeline.Loaded, secret pipe
 	if r.Reset {
 		p = p.Reset(nil, resource.Reset{})
 	}
-	if r.RenewalsOnly {
+	if r.RenewNow {
+		p = p.RenewNow()
+	} else if r.RenewalsOnly {
 		p = p.RenewalsOnly()
 	}
 	if r.adapt != nil {

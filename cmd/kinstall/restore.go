@@ -58,7 +58,7 @@ If etcd has lost its quorum, or most members have new addresses, use -from.`,
 			&cli.BoolFlag{Name: "dry-run", Usage: "only show the plan; -from and -undo still save their backup on your workstation"},
 			&cli.BoolFlag{Name: "renewals-only", Hidden: true}, // earlier versions accept it
 			allowRevertFlag(), stepTimeoutFlag(),
-		}, archiveFlags(), without(hostFlags(), "limit", "forget", "reset", "accept-outage", "renewals-only"), secretFlags(), outputFlags(), inventoryFlags()),
+		}, archiveFlags(), without(hostFlags(), "limit", "forget", "reset", "accept-outage", "renewals-only", "renew-now"), secretFlags(), outputFlags(), inventoryFlags()),
 		Action: a.restore,
 	}
 }

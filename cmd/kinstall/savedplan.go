@@ -107,7 +107,7 @@ func openPlan(c *cli.Context) (*approvedPlan, error) {
 	if p.Options.Restores != "" && c.Command.Name == "apply" {
 		return nil, exit.Usage(fmt.Sprintf("to run the restore: kinstall restore %s %s", p.Inventory, p.Options.Restores), "%s is a restore plan, which apply can't run", path)
 	}
-	for _, flag := range []string{"limit", "forget", "reset", "skip-unreachable", "renewals-only", "var-file", "accept-outage"} {
+	for _, flag := range []string{"limit", "forget", "reset", "skip-unreachable", "renewals-only", "renew-now", "var-file", "accept-outage"} {
 		if c.IsSet(flag) {
 			return nil, exit.Usage("create a new plan with that flag", "kinstall %s: %s is a saved plan: -%s can only be set when the plan is created", c.Command.Name, path, flag)
 		}
@@ -139,6 +139,9 @@ func (p *approvedPlan) planCommandLine() string {
 	}
 	if p.Options.SkipUnreachable {
 		words = append(words, "-skip-unreachable")
+	}
+	if p.Options.RenewNow {
+		words = append(words, "-renew-now")
 	}
 	if p.Options.RenewalsOnly {
 		words = append(words, "-renewals-only")

@@ -45,6 +45,7 @@ type Certificate struct {
 	Client       bool     // extended key usage: TLS client
 	Validity     time.Duration
 	RenewBefore  time.Duration
+	RenewNow     bool // renew it even if it is not due
 }
 
 func (c Certificate) ID() ID { return NewID(KindCertificate, c.Path) }
@@ -266,6 +267,8 @@ func (c Certificate) judge(cert *x509.Certificate, now time.Time, issuedHere boo
 		withIssuer = !cert.NotAfter.Before(issuer.NotAfter)
 	}
 	switch left := cert.NotAfter.Sub(now); {
+	case c.RenewNow && left >= 0:
+		reasons = append(reasons, Reason{Expiry, "renewed on request"})
 	case left < c.RenewBefore && withIssuer:
 	case left < min(0, c.RenewBefore):
 		reasons = append(reasons, Reason{Expiry, "expired " + english.Count(int(-left/(24*time.Hour)), "day") + " ago"})

@@ -55,6 +55,7 @@ type Options struct {
 	Reset           bool     `json:"reset,omitempty"`
 	SkipUnreachable bool     `json:"skip_unreachable,omitempty"`
 	RenewalsOnly    bool     `json:"renewals_only,omitempty"`
+	RenewNow        bool     `json:"renew_now,omitempty"`
 	VarFiles        []string `json:"var_files,omitempty"`
 	AcceptOutages   []string `json:"accept_outages,omitempty"`
 	// Restores is the path of the backup, if this is the plan of an etcd restore. Such a plan can

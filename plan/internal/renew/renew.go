@@ -15,20 +15,23 @@ import (
 )
 
 // Planner plans the renewals, and the restarts of the services that read the certificates.
-type Planner struct{ apply.Ordinary }
+type Planner struct {
+	apply.Ordinary
+	All bool // also renew the certificates that are not due
+}
 
 // Diff deletes nothing. Its other steps stay as unchanged items, which keep the order.
-func (Planner) Diff(v model.View) *apply.Delta {
+func (p Planner) Diff(v model.View) *apply.Delta {
 	v.Leaving = nil
 	d := &apply.Delta{View: v}
-	items, _ := apply.Compare(d, nil)
+	items, _ := apply.Compare(d, withCertificates(func(c *resource.Certificate) { c.RenewNow = p.All }))
 	due := map[model.StepID]bool{}
 	for _, item := range items {
 		if slices.ContainsFunc(item.Change.Reasons, func(r resource.Reason) bool { return r.Cause == resource.Expiry }) {
 			due[item.Step.ID()] = true
 		}
 	}
-	otherwise, _ := apply.Compare(d, neverDue)
+	otherwise, _ := apply.Compare(d, withCertificates(func(c *resource.Certificate) { c.RenewBefore = math.MinInt64 })) // the changes that are no renewals
 	pending := model.ItemsByID(otherwise)
 
 	kept := map[model.StepID]bool{}
@@ -41,7 +44,7 @@ func (Planner) Diff(v model.View) *apply.Delta {
 			if conflicts(pending, item.Step) {
 				d.Problems = append(d.Problems, model.Problem{Code: "renewal-conflict", Host: item.Step.Host, Step: id,
 					Summary: fmt.Sprintf("%s has another pending change, which the renewal would apply", item.Step.Resource.ID().Name()),
-					Hint:    "review it with `kinstall plan`, and apply without -renewals-only"})
+					Hint:    "review it with `kinstall plan`, and run an ordinary apply first"})
 			}
 		case item.Change.Changes(), item.Step.Host == model.Cluster:
 			item.Change = &resource.Change{Action: resource.NoOp}
@@ -74,29 +77,29 @@ func needed(s *model.Step, due map[model.StepID]bool) bool {
 	return due[s.ID()] || slices.ContainsFunc(ids, func(id model.StepID) bool { return due[id] })
 }
 
-// neverDue changes a step so that its Diff shows only the changes that are not renewals.
-func neverDue(s model.Step, facts fact.Set) (model.Step, fact.Set) {
-	never := func(c resource.Certificate) resource.Certificate {
-		c.RenewBefore = math.MinInt64
-		return c
-	}
-	inputs := slices.Clone(resource.InputsOf(s.Resource))
-	for i, input := range inputs {
-		if c, ok := input.(resource.Certificate); ok {
-			inputs[i] = never(c)
+// withCertificates returns a function that edits the certificates that a step writes or reads.
+func withCertificates(edit func(*resource.Certificate)) func(model.Step, fact.Set) (model.Step, fact.Set) {
+	return func(s model.Step, facts fact.Set) (model.Step, fact.Set) {
+		inputs := slices.Clone(resource.InputsOf(s.Resource))
+		for i, input := range inputs {
+			if c, ok := input.(resource.Certificate); ok {
+				edit(&c)
+				inputs[i] = c
+			}
 		}
+		switch r := s.Resource.(type) {
+		case resource.Certificate:
+			edit(&r)
+			s.Resource = r
+		case resource.Unit:
+			r.Inputs = inputs
+			s.Resource = r
+		case resource.StaticPod:
+			r.Inputs = inputs
+			s.Resource = r
+		}
+		return s, facts
 	}
-	switch r := s.Resource.(type) {
-	case resource.Certificate:
-		s.Resource = never(r)
-	case resource.Unit:
-		r.Inputs = inputs
-		s.Resource = r
-	case resource.StaticPod:
-		r.Inputs = inputs
-		s.Resource = r
-	}
-	return s, facts
 }
 
 // conflicts reports whether a step would change a certificate's content or a service's

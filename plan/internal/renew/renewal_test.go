@@ -126,3 +126,17 @@ func TestRenewalsOnly(t *testing.T) {
 		})
 	}
 }
+
+func TestRenewNow(t *testing.T) {
+	a := plantest.NewCA(t)
+	p := plantest.LabWith(t, a)
+	d := p.RenewNow().Diff(plantest.Becomes(t, a, p, p))
+	plantest.ContainsInOrder(t, plantest.ProblemsText(d.Problems))
+	changed := changesOnHosts(d)
+	for _, s := range p.Steps {
+		reads := slices.ContainsFunc(resource.InputsOf(s.Resource), func(i resource.Input) bool { return i.ID().Kind() == resource.KindCertificate })
+		if want := reads || s.ID().Kind() == resource.KindCertificate; slices.Contains(changed, string(s.ID())) != want {
+			t.Errorf("%s changes: %t", s.ID(), !want)
+		}
+	}
+}
