@@ -35,6 +35,7 @@ type app struct {
 	onPanic       chan *panics.Error // receives panics of background goroutines; the first one ends the program
 	resumeCommand string             // the command that resumes an interrupted run; "" for the same command
 	keyring       *ssh.Keyring       // asks for the passphrases of SSH keys; nil without a terminal
+	paged         bool               // the pager has shown more than one screen, so the user may not have seen the end
 
 	mu     sync.Mutex
 	notice func(string) // prints through the progress display; nil if there is none

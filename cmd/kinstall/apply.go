@@ -163,11 +163,16 @@ func isBrief(c *cli.Context, doc render.Document) bool {
 	return c.Command.Name == "apply" && doc.FirstInstallation() && !c.Bool("verbose") && !c.Bool("json")
 }
 
+// listedChanges is the largest number of changes for which a log has a line for each step.
+const listedChanges = 12
+
 // executePlan applies the delta and displays the progress.
 func (a *app) executePlan(c *cli.Context, s *survey) (*provision.Report, error) {
 	if ctx := c.Context; ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
+	everything := c.Bool("verbose") || c.Bool("json")
+	brief := s.brief || !everything && s.Delta.Summary().Changes() > listedChanges && !s.Delta.Plan.Reboots()
 	var display progress.Display
 	switch {
 	case c.Bool("json"):
@@ -179,14 +184,18 @@ func (a *app) executePlan(c *cli.Context, s *survey) (*provision.Report, error) 
 		fmt.Fprintln(a.Out)
 		defer fmt.Fprintln(a.Out)
 		plain := progress.NewPlain(a.Out, stepsPerHost(s.Delta), a.Now)
-		display, plain.Brief = plain, s.brief
+		display, plain.Brief, plain.Verbose = plain, brief, everything
 	}
-	if s.brief {
+	if brief {
 		display = progress.WithPhases(display, s.Delta.PhaseTitles())
 	}
 	runner := progress.Start(display, a.fault)
 	defer runner.Stop()
-	defer a.startApplying(runner.Notice)()
+	defer a.startApplying(func(text string) {
+		if everything || !strings.HasSuffix(text, provision.AsAnnounced) { // the report sums these up
+			runner.Notice(text)
+		}
+	})()
 	return s.Fleet.Apply(c.Context, s.Delta, runner.Event)
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/kinstall/kinstall/cmd/internal/pipeline"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/localfile"
 )
 
@@ -49,4 +50,19 @@ func (a *app) saveKubeconfig(c *cli.Context, s *survey) error {
 		fmt.Fprintf(a.Out, "To use the cluster: kubectl --kubeconfig %s get nodes\n", path)
 	}
 	return nil
+}
+
+// kubeconfigAdvice says how to use a new cluster, or how a new administrator logs in. It returns "" after
+// any other apply.
+func kubeconfigAdvice(file string, d *plan.Delta) string {
+	flags, last := "", d.History().Last
+	for _, item := range d.Items {
+		if name, ok := resource.AdministratorOf(item.Step.Resource.ID()); ok && (item.Change.Action == resource.Create || item.Change.Action == resource.Deferred) {
+			flags = " -admin " + name
+		}
+	}
+	if flags == "" && (len(d.Plan.Inventory.Administrators()) > 0 || last != nil && !last.Partial) {
+		return ""
+	}
+	return fmt.Sprintf("To use the cluster: kinstall kubeconfig %s%s -out kubeconfig\n", file, flags)
 }

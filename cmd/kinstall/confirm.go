@@ -70,8 +70,12 @@ func revertError(d *plan.Delta) error {
 // again, because they are at the top of the plan and may have scrolled off the screen.
 func (a *app) confirm(c *cli.Context, d *plan.Delta, question, wanted string) error {
 	width, _ := a.Dimensions()
-	if err := render.Reminder(a.Out, render.NewDocument(d), render.Options{Color: a.Color(a.OutTerminal, c.Bool("no-color")), Width: width}); err != nil {
+	doc := render.NewDocument(d)
+	if err := render.Reminder(a.Out, doc, render.Options{Color: a.Color(a.OutTerminal, c.Bool("no-color")), Width: width}); err != nil {
 		return err
+	}
+	if a.paged {
+		fmt.Fprintln(a.Out, "\n"+render.SummaryLine(doc))
 	}
 	return a.ask(c.Context, question, wanted)
 }

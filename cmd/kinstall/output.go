@@ -151,5 +151,9 @@ func isStale(err error) bool { return errors.Is(err, fleet.ErrStale) }
 
 // page shows text through the pager, if it is wanted. The pager handles interrupts itself.
 func (a *app) page(text []byte, wanted bool) error {
-	return a.Page(text, wanted, func() func() { return a.enter(paging) })
+	return a.Page(text, wanted, func() func() {
+		_, height := a.Dimensions()
+		a.paged = bytes.Count(text, []byte("\n")) >= height
+		return a.enter(paging)
+	})
 }

@@ -31,7 +31,7 @@ const (
 // printReport prints the result of an apply: success to standard output, failure to standard error.
 func (a *app) printReport(c *cli.Context, file string, approved *approvedPlan, delta *plan.Delta, report *provision.Report) {
 	paint := painter(a.Color(a.OutTerminal, c.Bool("no-color")))
-	fmt.Fprint(a.Out, packagesText(report.Outdated)+servicesText(report.Services))
+	fmt.Fprint(a.Out, packagesText(report.Outdated)+servicesText(report.Services, c.Bool("verbose")))
 	if report.Count(provision.Failed) == 0 && !report.Interrupted {
 		fmt.Fprintln(a.Out, paint("1", reportTitle(c.Command.Name)+" complete: "+summarizeSteps(report)+"."))
 		fmt.Fprint(a.Out, skippedHostsText(delta))
@@ -39,7 +39,7 @@ func (a *app) printReport(c *cli.Context, file string, approved *approvedPlan, d
 			fmt.Fprintf(a.Out, "The pod network is unchecked: %s.\n", delta.Risks[i].Hint)
 		}
 		if delta.Plan.Inventory.Kubernetes() && c.Command.Name == "apply" && c.String("kubeconfig") == "" {
-			fmt.Fprintf(a.Out, "To use the cluster: kinstall kubeconfig %s -out kubeconfig\n", file)
+			fmt.Fprint(a.Out, kubeconfigAdvice(file, delta))
 		}
 		return
 	}
@@ -107,7 +107,9 @@ func summarizeSteps(report *provision.Report) string {
 		if r.Kind != provision.Finished || r.Item.Change.Action == resource.Wait {
 			continue
 		}
-		counts[r.Item.Change.Action]++
+		if counts[r.Item.Change.Action]++; r.Item.Change.Action == resource.Update && r.Item.Change.Restarts(r.Item.Step.Resource.ID()) {
+			counts[resource.Restart]++
+		}
 		if host := r.Item.Step.Host; host != plan.Operator && host != plan.Cluster {
 			hosts[host] = true
 		} else {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,12 +12,25 @@ import (
 )
 
 // servicesText says what happened to the Services. It returns "" for a run that stops no pods.
-func servicesText(r *provision.ServiceReport) string {
+func servicesText(r *provision.ServiceReport, verbose bool) string {
 	if r == nil {
 		return ""
 	}
 	var b strings.Builder
+	var expected []time.Duration
 	for _, o := range r.Outages {
+		if o.Announced && !o.Ongoing {
+			expected = append(expected, o.Down)
+		}
+	}
+	counted := !verbose && len(expected) > maxListedSteps
+	if counted {
+		fmt.Fprintf(&b, "! %d Services had no ready endpoint for %.1f to %.1f s (announced)\n", len(expected), slices.Min(expected).Seconds(), slices.Max(expected).Seconds())
+	}
+	for _, o := range r.Outages {
+		if counted && o.Announced && !o.Ongoing {
+			continue
+		}
 		state, announced := "had no ready endpoint for", "announced"
 		if o.Ongoing {
 			state = "still has no ready endpoint, after"

@@ -167,7 +167,7 @@ func (a *app) rotateStage(c *cli.Context, r request, ca string, s *survey) (last
 	}
 	if len(outdated.Workloads) > 0 {
 		services, err := s.Fleet.Restart(c.Context, s.Delta, outdated.Workloads)
-		if err := cmp.Or(err, a.print(servicesText(services))); err != nil {
+		if err := cmp.Or(err, a.print(servicesText(services, c.Bool("verbose")))); err != nil {
 			return false, err
 		}
 	}

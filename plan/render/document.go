@@ -128,6 +128,9 @@ type Change struct {
 	resource.Change
 }
 
+// restartsPod reports whether a change counts both as a change and as a restart.
+func (c Change) restartsPod() bool { return c.Action == resource.Update && c.Restarts(c.ID) }
+
 // Binary gives the old and new size of content that cannot be shown as text.
 type Binary struct {
 	Name   string `json:"name"` // label of the content, as in Text

@@ -59,14 +59,14 @@ func risksOf(d *plan.Delta) []Risk {
 	deletions := 0
 	for _, item := range d.Items {
 		host := item.Step.Host
-		switch item.Change.Action {
-		case resource.Restart, resource.Reload:
+		switch {
+		case item.Change.Restarts(item.Step.Resource.ID()):
 			name := item.Step.Resource.ID().Name()
 			if restarts[name] == nil {
 				restarts[name] = map[string]bool{}
 			}
 			restarts[name][host] = true
-		case resource.Delete:
+		case item.Change.Action == resource.Delete:
 			deletions++
 			deleted[host] = true
 		}
@@ -214,6 +214,9 @@ func (t *text) overview(sections []section) {
 			if column := signOf(e.Action).column; column >= 0 {
 				r.counts[column] += 1 + e.more
 				total[column]++
+			}
+			if e.restartsPod() {
+				r.counts[signOf(resource.Restart).column]++
 			}
 		}
 		if r.counts == [6]int{} {

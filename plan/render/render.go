@@ -118,6 +118,11 @@ func SummaryLine(doc Document) string {
 		}
 		return line + "." + waiting(s)
 	}
+	for _, c := range doc.Changes {
+		if c.restartsPod() {
+			s.Restart++
+		}
+	}
 	line := fmt.Sprintf("Plan: %d to create, %d to change, %d to delete, %d to restart", s.Create, s.Change, s.Delete, s.Restart)
 	if s.Check > 0 {
 		line += fmt.Sprintf(", %d to check", s.Check)
@@ -261,7 +266,7 @@ func (t *text) section(s section) {
 		t.hint(t.doc.Cluster.Hint)
 	}
 	entries, more, host := t.repeated(s)
-	for _, e := range t.withoutCommonReason(entries) {
+	for _, e := range t.withoutCommonReason(t.withoutUninstalled(entries)) {
 		t.entry(e)
 	}
 	if more > 0 {

@@ -55,11 +55,18 @@ const shownWorkloads = 20
 
 // workloadLines returns the lines of the section "workloads". The outages come first.
 func (doc *Document) workloadLines(verbose bool) (outages, others []string) {
-	for _, e := range workload.Distinct(slices.Concat(doc.Services, doc.Workloads)) {
-		if e.Outage {
-			outages = append(outages, e.Summary)
-		} else {
+	effects, subjects := workload.Distinct(slices.Concat(doc.Services, doc.Workloads)), map[string][]string{}
+	for _, e := range effects {
+		subjects[e.Shared] = append(subjects[e.Shared], e.Subject())
+	}
+	for _, e := range effects {
+		switch alike := subjects[e.Shared]; {
+		case !e.Outage:
 			others = append(others, e.Summary)
+		case verbose || e.Shared == "" || len(alike) < worthFolding:
+			outages = append(outages, e.Summary)
+		case alike[0] == e.Subject():
+			outages = append(outages, fmt.Sprintf("%d are %s: %s", len(alike), e.Shared, strings.Join(alike, ", ")))
 		}
 	}
 	if more := len(others) - shownWorkloads; more > 0 && !verbose {

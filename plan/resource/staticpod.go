@@ -118,3 +118,9 @@ func (c *Change) unproven() {
 func (p StaticPod) RenderWith(digests map[string]string) string {
 	return strings.ReplaceAll(p.Manifest, Placeholder, combineDigests(digests))
 }
+
+// Restarts reports whether a change of the resource with this ID restarts or reloads a service. A new
+// manifest restarts a static pod.
+func (c Change) Restarts(id ID) bool {
+	return c.Action == Restart || c.Action == Reload || id.Kind() == KindStaticPod && c.Action == Update && c.Text != nil
+}

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"path"
 	"path/filepath"
 	"strings"
 
+	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/panics"
 )
 
@@ -158,14 +160,20 @@ func (s *Store) digestFromGitHub(ctx context.Context, w Wanted) (string, error) 
 }
 
 // Digests returns the digests of several files, by location. It continues after an error, and
-// returns the digests it found along with all errors joined.
+// returns the digests it found along with all errors joined. It stops at a server that can't be
+// reached, because the other lookups would probably fail in the same way.
 func (s *Store) Digests(ctx context.Context, wanted []Wanted) (map[string]string, error) {
 	digests, errs := make([]string, len(wanted)), make([]error, len(wanted))
 	var group panics.Group
 	group.SetLimit(parallel)
+	lookups, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
 	for i, w := range wanted {
 		group.Go(func() error {
-			digests[i], errs[i] = s.Digest(ctx, w)
+			digests[i], errs[i] = s.Digest(lookups, w)
+			if failed, ok := errors.AsType[*net.OpError](errs[i]); ok && (failed.Op == "dial" || failed.Op == "proxyconnect") {
+				stop(errs[i])
+			}
 			return nil
 		})
 	}
@@ -178,6 +186,9 @@ func (s *Store) Digests(ctx context.Context, wanted []Wanted) (map[string]string
 		if errs[i] == nil {
 			found[w.Location] = digests[i]
 		}
+	}
+	if err := context.Cause(lookups); err != nil {
+		return found, fmt.Errorf("%s can't be looked up: %w", english.Count(len(wanted)-len(found), "digest"), err)
 	}
 	return found, errors.Join(errs...)
 }

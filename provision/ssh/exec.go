@@ -83,7 +83,7 @@ const bootstrap = `sh -c '` +
 	`case $PATH in */usr/local/bin*) ;; *) PATH=/usr/local/sbin:/usr/local/bin:$PATH ;; esac && ` +
 	`IFS=" " read -r kinstall_mark kinstall_size kinstall_stdin && ` +
 	`echo "$kinstall_mark $$" && echo "$kinstall_mark" >&2 && ` +
-	`kinstall_script=$(dd bs="$kinstall_size" count=1 iflag=fullblock 2>/dev/null) && ` +
+	`kinstall_script=$(dd bs="$kinstall_size" count=1 iflag=fullblock status=none) && ` +
 	`case $kinstall_script in ` +
 	`*"#$kinstall_mark") eval "${kinstall_script%"#$kinstall_mark"}" ;; ` +
 	`*) echo "kinstall: the script arrived incomplete" >&2; exit 125 ;; ` +

@@ -3,6 +3,7 @@ package progress
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -103,8 +104,18 @@ func (l *Live) lines() []string {
 	}
 	countWidth := len(fmt.Sprintf("%d/%d", total, total))
 	var lines []string
+	spare := room - len(shown)
 	for _, at := range shown {
-		lines = append(lines, l.hostLine(at, nameWidth, countWidth, width, now))
+		line := l.hostLine(at, nameWidth, countWidth, width, now)
+		if len(at.running) == 0 || strings.Contains(line, at.running[0].text) || spare < reasonLines {
+			lines = append(lines, line)
+			continue
+		}
+		short, first := *at, *at.running[0]
+		first.text = ""
+		short.running = append([]*step{&first}, at.running[1:]...)
+		reason := below(at.running[0].text, width)
+		lines, spare = append(append(lines, l.hostLine(&short, nameWidth, countWidth, width, now)), reason...), spare-len(reason)
 	}
 	name := "all"
 	if hidden > 0 {
@@ -115,6 +126,17 @@ func (l *Live) lines() []string {
 		summary = fmt.Sprintf("%d failed", failed)
 	}
 	return append(lines, l.layout(name, done, total, summary, seconds(now.Sub(l.begin)), nameWidth, countWidth, width, "1"))
+}
+
+// reasonLines limits the lines of a message that does not fit into its host's line.
+const reasonLines = 3
+
+func below(text string, width int) (lines []string) {
+	const indent = "      "
+	for part := range slices.Chunk([]rune(text), width-len(indent)) {
+		lines = append(lines, indent+string(part))
+	}
+	return lines[:min(len(lines), reasonLines)]
 }
 
 func (l *Live) hostLine(at *hostProgress, nameWidth, countWidth, width int, now time.Time) string {

@@ -11,15 +11,14 @@ import (
 	"github.com/kinstall/kinstall/provision"
 )
 
-// reportInterval is the interval at which a long-running step is reported.
-const reportInterval = 10 * time.Second
-
 // Plain is the display for logs and pipes. It writes a line for each finished step, and a line
-// every ten seconds for each running step and for the totals. A host's uploads share one line.
+// every 30 seconds for each running step and for the totals. A host's uploads share one line.
 type Plain struct {
 	// If Brief is true, Plain prints no line for finished steps. Of the running steps, it reports
 	// only the step that has been running longest.
 	Brief bool
+	// If Verbose is true, Plain reports three times as often.
+	Verbose bool
 
 	told    time.Time // when the totals were last due
 	done    int       // the finished steps in the last totals
@@ -71,12 +70,19 @@ func (p *Plain) Tick() {
 		}
 		p.runningIfDue(now, transfers...)
 	}
-	if oldest != nil && now.Sub(p.told) >= reportInterval {
+	if oldest != nil && now.Sub(p.told) >= p.interval() {
 		if p.told = now; p.Brief {
 			p.running(oldest, 0)
 		}
 		p.totals()
 	}
+}
+
+func (p *Plain) interval() time.Duration {
+	if p.Verbose {
+		return 10 * time.Second
+	}
+	return 30 * time.Second
 }
 
 // totals says how much is done, unless that has not changed.
@@ -102,7 +108,7 @@ func (p *Plain) totals() {
 
 // runningIfDue reports some steps in one line, if the interval has passed for the first of them.
 func (p *Plain) runningIfDue(now time.Time, steps ...*step) {
-	if p.Brief || len(steps) == 0 || now.Sub(steps[0].told) < reportInterval {
+	if p.Brief || len(steps) == 0 || now.Sub(steps[0].told) < p.interval() {
 		return
 	}
 	for _, s := range steps {
@@ -121,7 +127,7 @@ func (p *Plain) running(s *step, more int) {
 	if more > 0 {
 		text += fmt.Sprintf(", and %d more", more)
 	}
-	p.line(s.host, fmt.Sprintf("%s (for %s)", text, seconds(p.now().Sub(s.begin))))
+	p.line(s.host, fmt.Sprintf("%s (for %s)", text, seconds(p.now().Sub(s.since))))
 }
 
 // Close implements Display.

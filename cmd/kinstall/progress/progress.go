@@ -8,6 +8,7 @@ package progress
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -101,8 +102,11 @@ type step struct {
 	text      string // latest progress message
 	transfers bool   // the step copies a binary or an image to its host
 	begin     time.Time
+	since     time.Time // when the text last changed, apart from its numbers
 	told      time.Time // when the step was last reported
 }
+
+var numbers = regexp.MustCompile(`[0-9][0-9.ms]*`)
 
 // hostProgress is the progress of one host.
 type hostProgress struct {
@@ -154,7 +158,11 @@ func (p *tracker) apply(e provision.Event, now time.Time) {
 			transfers := id.Kind() == resource.KindArtifact || id.Kind() == resource.KindImage
 			at.running = append(at.running, &step{id: id, transfers: transfers, host: at.name, label: label(e.Item), begin: now, told: now})
 		}
-		at.running[i].text = oneLine(e.Text)
+		s, text := at.running[i], oneLine(e.Text)
+		if s.since.IsZero() || numbers.ReplaceAllString(text, "") != numbers.ReplaceAllString(s.text, "") {
+			s.since = now
+		}
+		s.text = text
 	case provision.Failed:
 		at.failed++
 	case provision.Skipped:

@@ -9,8 +9,8 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// cachedLogins warns if a registry's login moves from the kubelet to containerd's hosts.toml,
-// because the registry has a mirror. The kubelet still offers its cached login to that mirror.
+// cachedLogins warns if the kubelets' logins change. If a login moves to containerd's hosts.toml,
+// because the registry has a mirror, the kubelet still offers its cached login to that mirror.
 func cachedLogins(items []model.Item) []model.Problem {
 	replaced := map[model.StepID]bool{}
 	for item, file := range model.ChangesOf[resource.File](items) {
@@ -25,8 +25,13 @@ func cachedLogins(items []model.Item) []model.Problem {
 			registries = append(registries, path.Base(path.Dir(file.Path)))
 		}
 	}
-	if len(registries) == 0 {
+	if len(replaced) == 0 {
 		return nil
+	}
+	if len(registries) == 0 {
+		return []model.Problem{{Code: "registry-login-delayed", Host: model.Cluster,
+			Summary: "kubelets cache logins, so pulls can fail with the previous registry password for up to five minutes after this apply",
+			Hint:    "keep the previous password valid until then, or restart the kubelets"}}
 	}
 	slices.Sort(registries)
 	return []model.Problem{{

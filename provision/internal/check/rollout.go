@@ -107,7 +107,7 @@ func (e Cluster) WaitAfterChange(ctx context.Context, r plan.Rollout, before Pro
 		}
 		for _, c := range r.After {
 			if err := e.try(ctx, c, before, statuses); err != nil {
-				return fmt.Errorf("%s: %w", c.Text, err)
+				return fmt.Errorf("waiting until %s: %w", c.Text, err)
 			}
 		}
 		for _, s := range statuses {
