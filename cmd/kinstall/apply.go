@@ -184,7 +184,9 @@ func (a *app) executePlan(c *cli.Context, s *survey) (*provision.Report, error) 
 		fmt.Fprintln(a.Out)
 		defer fmt.Fprintln(a.Out)
 		plain := progress.NewPlain(a.Out, stepsPerHost(s.Delta), a.Now)
-		display, plain.Brief, plain.Verbose = plain, brief, everything
+		if display, plain.Brief = plain, brief; !everything {
+			plain.Interval = 30 * time.Second
+		}
 	}
 	if brief {
 		display = progress.WithPhases(display, s.Delta.PhaseTitles())

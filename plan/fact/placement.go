@@ -104,13 +104,15 @@ func (s Set) Placement() (Placement, error) { return get[Placement](s.answers, K
 // Restarts returns the effect of rolling restarts.
 func (s Set) Restarts() (Restarts, error) { return get[Restarts](s.answers, KindRestarts, "") }
 
-// The fixed waits before pods stop. The API has no evidence for their ends.
+// The fixed waits of maintenance. The API has no evidence for their ends.
 const (
 	// ControllerStart is how long a new leader gets to fill its caches and start its controllers.
 	ControllerStart = 10 * time.Second
 	// Reconnection is how long a node may need to read the endpoints again after an outage of the API.
 	// client-go backs off for up to a minute before it watches, and again before it lists.
 	Reconnection = 2 * time.Minute
+	// PodAdoption is the time in which a new kubelet restarts the static pods that it considers changed.
+	PodAdoption = 15 * time.Second
 	// LongestGrace limits the time in which the pods that stay on a node finish their requests.
 	LongestGrace = 30 * time.Second
 )

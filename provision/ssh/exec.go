@@ -83,7 +83,7 @@ const bootstrap = `sh -c '` +
 	`case $PATH in */usr/local/bin*) ;; *) PATH=/usr/local/sbin:/usr/local/bin:$PATH ;; esac && ` +
 	`IFS=" " read -r kinstall_mark kinstall_size kinstall_stdin && ` +
 	`echo "$kinstall_mark $$" && echo "$kinstall_mark" >&2 && ` +
-	`kinstall_script=$(dd bs="$kinstall_size" count=1 iflag=fullblock status=none) && ` +
+	`kinstall_script=$(dd bs="$kinstall_size" count=1 iflag=fullblock 2>/dev/null) && ` +
 	`case $kinstall_script in ` +
 	`*"#$kinstall_mark") eval "${kinstall_script%"#$kinstall_mark"}" ;; ` +
 	`*) echo "kinstall: the script arrived incomplete" >&2; exit 125 ;; ` +
@@ -249,6 +249,9 @@ func (c *Client) exec(ctx context.Context, cmd Command, r *request) (Result, err
 		return Result{}, c.notStarted(r, cmd.label(), out, stderr.Bytes())
 	}
 	result := Result{Stdout: out, Stderr: errOut, ExitCode: code}
+	if code == 126 && len(out)+len(errOut) == 0 && r.line != execLine { // bootstrap discards the error of its first program
+		errOut = []byte("the shell can't start programs; if sudoers sets noexec, give this user's rule the tag EXEC")
+	}
 	if code != 0 {
 		return result, &ExitError{Host: c.Host(), Command: cmd.label(), ExitCode: code, Stderr: errOut}
 	}

@@ -12,13 +12,13 @@ import (
 )
 
 // Plain is the display for logs and pipes. It writes a line for each finished step, and a line
-// every 30 seconds for each running step and for the totals. A host's uploads share one line.
+// at intervals for each running step and for the totals. A host's uploads share one line.
 type Plain struct {
 	// If Brief is true, Plain prints no line for finished steps. Of the running steps, it reports
 	// only the step that has been running longest.
 	Brief bool
-	// If Verbose is true, Plain reports three times as often.
-	Verbose bool
+	// Interval is the time between two reports of a running step.
+	Interval time.Duration
 
 	told    time.Time // when the totals were last due
 	done    int       // the finished steps in the last totals
@@ -30,7 +30,7 @@ type Plain struct {
 
 // NewPlain returns a Plain display. Elapsed times count from this call.
 func NewPlain(w io.Writer, hosts []Host, now func() time.Time) *Plain {
-	return &Plain{w: w, now: now, begin: now(), told: now(), tracker: newTracker(hosts)}
+	return &Plain{Interval: 10 * time.Second, w: w, now: now, begin: now(), told: now(), tracker: newTracker(hosts)}
 }
 
 // Event implements Display. It ignores skipped steps, which the final report lists.
@@ -70,19 +70,12 @@ func (p *Plain) Tick() {
 		}
 		p.runningIfDue(now, transfers...)
 	}
-	if oldest != nil && now.Sub(p.told) >= p.interval() {
+	if oldest != nil && now.Sub(p.told) >= p.Interval {
 		if p.told = now; p.Brief {
 			p.running(oldest, 0)
 		}
 		p.totals()
 	}
-}
-
-func (p *Plain) interval() time.Duration {
-	if p.Verbose {
-		return 10 * time.Second
-	}
-	return 30 * time.Second
 }
 
 // totals says how much is done, unless that has not changed.
@@ -108,7 +101,7 @@ func (p *Plain) totals() {
 
 // runningIfDue reports some steps in one line, if the interval has passed for the first of them.
 func (p *Plain) runningIfDue(now time.Time, steps ...*step) {
-	if p.Brief || len(steps) == 0 || now.Sub(steps[0].told) < p.interval() {
+	if p.Brief || len(steps) == 0 || now.Sub(steps[0].told) < p.Interval {
 		return
 	}
 	for _, s := range steps {

@@ -276,3 +276,19 @@ func golden(t *testing.T, name, got string) {
 		t.Errorf("%s (-want +got):\n%s", path, diff)
 	}
 }
+
+func TestWaitHasItsOwnTimeAndItsWholeReason(t *testing.T) {
+	const reason = "workloads: waiting for shop/postgres-0: the disruption budget postgres needs 2 healthy pods"
+	c, reboot := newClock(), item("emei", resource.Restart, resource.Reboot{})
+	var plain, live bytes.Buffer
+	for _, d := range []progress.Display{progress.NewPlain(&plain, hosts, c.now), progress.NewLive(&live, hosts, func() (int, int) { return 100, 24 }, false, c.now)} {
+		for _, text := range []string{"evicting its pods", strings.Replace(reason, "2", "3", 1), reason} {
+			d.Event(provision.Event{Kind: provision.Progress, Item: reboot, Text: text})
+			c.time = c.time.Add(20 * time.Second)
+		}
+		d.Tick()
+	}
+	if !strings.Contains(plain.String(), reason+" (for 40s)") || !strings.Contains(live.String(), reason) {
+		t.Errorf("%s%q", &plain, &live)
+	}
+}

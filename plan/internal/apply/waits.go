@@ -69,6 +69,11 @@ func (d *Delta) precautions(nodes []workload.Maintenance) (risks []model.Problem
 	if slices.ContainsFunc(nodes, func(m workload.Maintenance) bool { return m.Rest == workload.Stop }) {
 		waits = append(waits, fmt.Sprintf("%s on each node for the requests of pods that are not evicted", fact.LongestGrace))
 	}
+	if slices.ContainsFunc(d.Items, func(item model.Item) bool {
+		return item.Step.Rollout != nil && slices.ContainsFunc(item.Step.Rollout.After, func(c resource.Check) bool { return c.Kind == resource.CheckTakenUp })
+	}) {
+		waits = append(waits, fmt.Sprintf("%s for each new kubelet of the control plane", fact.PodAdoption))
+	}
 	if len(waits) > 0 {
 		add("fixed-waits", "waits up to %s", model.Enumerate(waits))
 	}

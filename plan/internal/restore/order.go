@@ -1,11 +1,13 @@
 package restore
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/etcd"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/order"
@@ -125,7 +127,7 @@ func (s steps) addSteps(g *order.Graph) {
 	}
 	first := s.members[0]
 	add(model.Cluster, resource.RestoredObjects{
-		Restore:    fact.Restore{Backup: first.Snapshot.Path, SHA256: first.Snapshot.SHA256, Token: first.Token, Bump: first.Bump, ClusterID: first.ClusterID(), Required: s.required},
+		Restore:    fact.Restore{Backup: first.Snapshot.Path, SHA256: first.Snapshot.SHA256, Token: first.Token, Bump: first.Bump, ClusterID: first.ClusterID(), Required: s.required, Unmanaged: cmp.Or(etcd.UnfinishedRestore(g.View), &fact.Restore{}).Unmanaged},
 		HandedOver: s.handedOver, Serving: first.Now != "" && !s.required,
 	}, slices.Concat(stopped, model.APIServerGates(g.Items), model.StepsOf(g.Items, func(item model.Item) bool {
 		return item.Step.Resource.ID() == layout.EtcdGateID || item.Step.ID().Kind() == resource.KindEtcdAccess

@@ -102,7 +102,7 @@ func (e Cluster) try(ctx context.Context, c resource.Check, before Processes, st
 		if err != nil {
 			return err
 		}
-		return checkPodAdopted(found[kubelet], found[c.Process], e.Fleet.Scaled(podAdoptionTime))
+		return checkPodAdopted(found[kubelet], found[c.Process], e.Fleet.Scaled(fact.PodAdoption))
 	case resource.CheckHealthz:
 		return cluster.Healthz(ctx, e.Fleet.DialFrom(c.Host), c.URL)
 	case resource.CheckEndpoint:
@@ -129,11 +129,6 @@ func (e Cluster) try(ctx context.Context, c resource.Check, before Processes, st
 	}
 	return fmt.Errorf("unknown check %q", c.Kind)
 }
-
-// podAdoptionTime is how long to wait after a kubelet restart before the static pods count as
-// stable. A new kubelet restarts a running static pod if it considers the pod changed, and it does
-// so within its first seconds.
-const podAdoptionTime = 15 * time.Second
 
 // checkPodAdopted returns nil once a restarted kubelet is no longer expected to restart a static
 // pod. That is the case if the kubelet has already restarted the pod, or has been running for

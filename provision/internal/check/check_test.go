@@ -31,7 +31,7 @@ func TestStaticPodsAreAdopted(t *testing.T) {
 		{"left as it was", old, processStatus{identity: "a", since: begun.Add(-time.Minute)}, true},
 		{"no kubelet", processStatus{age: time.Hour}, processStatus{identity: "a"}, false},
 	} {
-		if err := checkPodAdopted(c.kubelet, c.pod, podAdoptionTime); (err == nil) != c.want {
+		if err := checkPodAdopted(c.kubelet, c.pod, fact.PodAdoption); (err == nil) != c.want {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}

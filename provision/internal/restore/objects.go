@@ -49,21 +49,25 @@ func recordsOf(found cluster.Applied) map[resource.ID]fact.Record {
 	return records
 }
 
-// readBefore sets ap.before, if the API answers.
-func (ap *Appliers) readBefore(ctx context.Context) {
+// readUnmanaged returns the value of fact.Restore.Unmanaged.
+func (ap *Appliers) readUnmanaged(ctx context.Context) (ids []string) {
+	wanted, _ := ap.known()
 	_ = ap.Patch(ctx, func(ctx context.Context, c *cluster.Client) error {
 		if _, err := c.Resource(corev1.SchemeGroupVersion.WithResource("namespaces")).Get(ctx, metav1.NamespaceSystem, metav1.GetOptions{}); err != nil {
 			return err // without the retries of Applied
 		}
 		found, err := c.Applied(ctx)
 		if err == nil && len(found.Unread) == 0 {
-			ap.before = map[identity]bool{}
+			ids = []string{}
 			for id := range recordsOf(found) {
-				ap.before[identityOf(id)] = true
+				if !wanted[identityOf(id)] {
+					ids = append(ids, string(id))
+				}
 			}
 		}
 		return err
 	})
+	return ids
 }
 
 // sortOut deals with kinstall's objects and releases that the inventory no longer has.
@@ -86,9 +90,9 @@ func (ap *Appliers) sortOut(ctx context.Context, handedOver bool) error {
 		case wanted[key]:
 		case recorded[key], key.kind == "ClusterRoleBinding" && strings.HasPrefix(key.name, "kinstall:"):
 			returned[key] = true
-		case ap.before[key]: // it was handed over, or kept when its add-on was removed
-		case ap.before == nil && key.kind == "CustomResourceDefinition": // it may be a chart's
-		case ap.before == nil && handedOver:
+		case slices.ContainsFunc(ap.unmanaged, func(other string) bool { return identityOf(resource.ID(other)) == key }): // it was handed over, or kept when its add-on was removed
+		case ap.unmanaged == nil && key.kind == "CustomResourceDefinition": // it may be a chart's
+		case ap.unmanaged == nil && handedOver:
 			uncertain = append(uncertain, id)
 		default:
 			returned[key] = true

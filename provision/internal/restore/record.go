@@ -21,9 +21,9 @@ func (ap *Appliers) Begin(ctx context.Context) error {
 			continue
 		}
 		if r.Serving && ap.Fleet.Inventory.Kubernetes() {
-			ap.readBefore(ctx)
+			r.Restore.Unmanaged = ap.readUnmanaged(ctx)
 		}
-		r.Restore.By = fleet.User()
+		ap.unmanaged, r.Restore.By = r.Restore.Unmanaged, fleet.User()
 		content, _ := json.Marshal(r.Restore) // can't fail
 		if err := ap.onMembers(ctx, func(m *fleet.Machine) error {
 			return m.WriteFile(ctx, fleet.FileWrite{Label: "write " + fact.RestorePath, Path: fact.RestorePath, Content: content,

@@ -31,7 +31,7 @@ type Appliers struct {
 	// Claim adds records to the state files of the control-plane nodes.
 	Claim func(context.Context, map[resource.ID]fact.Record) error
 
-	before map[identity]bool // kinstall's objects and releases before the restore; nil if they are unknown
+	unmanaged []string // see fact.Restore
 }
 
 // EtcdSnapshot uploads the snapshot to an etcd host, and builds a new etcd data directory from
