@@ -63,7 +63,7 @@ func IsSteady(pod *corev1.Pod) bool { return IsServing(pod) && !IsCrashing(pod) 
 const stableRun = 10 * time.Minute
 
 // IsCrashing reports whether a container of a pod is in a crash loop. One that is running counts
-// until it has run twice as long as the last time.
+// until it has run twice as long as the last time, but for at most two minutes.
 func IsCrashing(pod *corev1.Pod) bool {
 	var sandbox time.Time // a run that ended before it was ended by a reboot
 	for _, c := range pod.Status.Conditions {
@@ -83,7 +83,7 @@ func IsCrashing(pod *corev1.Pod) bool {
 		case now.Waiting != nil && now.Waiting.Reason == "CrashLoopBackOff":
 			return true
 		case !crashed(last):
-		case now.Running != nil && s.RestartCount > 1 && time.Since(now.Running.StartedAt.Time) < 2*length(last)+settling,
+		case now.Running != nil && s.RestartCount > 1 && time.Since(now.Running.StartedAt.Time) < min(2*length(last)+settling, 2*time.Minute),
 			crashed(now.Terminated) && pod.DeletionTimestamp == nil && (i < len(pod.Status.ContainerStatuses) || now.Terminated.ExitCode != 0):
 			return true
 		}

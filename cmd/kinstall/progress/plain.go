@@ -11,6 +11,9 @@ import (
 	"github.com/kinstall/kinstall/provision"
 )
 
+// noticeable is the time after which a wait for workloads is reported, whatever the interval is.
+const noticeable = 10 * time.Second
+
 // Plain is the display for logs and pipes. It writes a line for each finished step, and a line
 // at intervals for each running step and for the totals. A host's uploads share one line.
 type Plain struct {
@@ -30,7 +33,7 @@ type Plain struct {
 
 // NewPlain returns a Plain display. Elapsed times count from this call.
 func NewPlain(w io.Writer, hosts []Host, now func() time.Time) *Plain {
-	return &Plain{Interval: 10 * time.Second, w: w, now: now, begin: now(), told: now(), tracker: newTracker(hosts)}
+	return &Plain{Interval: noticeable, w: w, now: now, begin: now(), told: now(), tracker: newTracker(hosts)}
 }
 
 // Event implements Display. It ignores skipped steps, which the final report lists.
@@ -101,7 +104,12 @@ func (p *Plain) totals() {
 
 // runningIfDue reports some steps in one line, if the interval has passed for the first of them.
 func (p *Plain) runningIfDue(now time.Time, steps ...*step) {
-	if p.Brief || len(steps) == 0 || now.Sub(steps[0].told) < p.Interval {
+	if len(steps) == 0 {
+		return
+	}
+	first := steps[0]
+	newWait := strings.HasPrefix(first.text, provision.AboutWorkloads) && first.told.Sub(first.since) < noticeable && now.Sub(first.since) >= noticeable && p.Interval > noticeable
+	if !newWait && (p.Brief || now.Sub(first.told) < p.Interval) {
 		return
 	}
 	for _, s := range steps {

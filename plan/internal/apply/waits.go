@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -17,10 +18,10 @@ import (
 // change may restart only in its rolling update.
 func (d *Delta) restartableProxies() map[string]string {
 	inv, items := d.Plan.Inventory, model.ItemsByID(d.Items)
-	url := component.ProxyHealthz(inv)
+	_, moved := inv.KubeProxy.Settings["metricsBindAddress"]
 	urls := map[string]string{}
 	for _, h := range inv.Nodes() {
-		if url == "" || !component.OnProxied(inv, *h) || !d.Plan.Covers(h.Name) {
+		if moved || !component.OnProxied(inv, *h) || !d.Plan.Covers(h.Name) {
 			return nil
 		}
 		if unit, _ := d.Observed.Facts(h.Name).Unit(layout.KubeProxyUnit); !unit.Running() {
@@ -29,7 +30,7 @@ func (d *Delta) restartableProxies() map[string]string {
 		if item := items[model.NewStepID(h.Name, layout.UnitID(layout.KubeProxyUnit))]; item != nil && item.Change.Changes() {
 			return nil
 		}
-		urls[h.Name] = url
+		urls[h.Name] = "http://" + cmp.Or(component.KubeProxyMetricsAddress(inv, *h), fmt.Sprint("127.0.0.1:", layout.KubeProxyMetricsPort)) + "/metrics"
 	}
 	return urls
 }

@@ -96,7 +96,7 @@ func (all verdicts) addBroken(groups map[string]*group) {
 	for _, g := range groups {
 		if p := g.pods[0]; g.isBroken() && p.Role != fact.Job {
 			state := "is not ready"
-			if slices.ContainsFunc(g.pods, func(p *pod) bool { return p.Crashing }) {
+			if g.isCrashing() {
 				state = "is crash-looping"
 			}
 			all.add(g, verdict{rank: rankBroken, code: CodeBroken, pod: p, node: p.Node, text: state + " before the run, and is not protected"})

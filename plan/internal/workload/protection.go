@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/spelling"
@@ -55,7 +57,7 @@ func (a Accepted) Unknown(placement fact.Placement) (risks []model.Problem) {
 type Protection struct {
 	// Leases names the leader election Leases of the controllers that react to an eviction.
 	Leases []string
-	// Proxies has the health URL of each node's kube-proxy, if the run may restart all of them. It does
+	// Proxies has the metrics URL of each node's kube-proxy, if the run may restart all of them. It does
 	// that after a restart of the only API server, instead of waiting for Reconnection.
 	Proxies map[string]string
 	// Pending lists the nodes that get resource.PendingTaint.
@@ -88,12 +90,15 @@ func (p Protection) MayStop(subject string) bool {
 }
 
 // Ignores reports whether a subject may stay down, or was down before the run.
-func (p Protection) Ignores(subject string) bool { return p.Accepts(subject) || p.IsBroken(subject) }
-
-// IsBroken reports whether the plan has named a subject as down before the run.
-func (p Protection) IsBroken(subject string) bool {
+func (p Protection) Ignores(subject string) bool {
 	g := p.groups[subject]
-	return g != nil && g.isBroken()
+	return p.Accepts(subject) || g != nil && g.isBroken()
+}
+
+// WasCrashing reports whether the plan has named a subject as crash-looping. Its outages mean nothing.
+func (p Protection) WasCrashing(subject string) bool {
+	g := p.groups[subject]
+	return g != nil && g.isCrashing()
 }
 
 // WasReady reports whether the plan saw a ready pod of a subject.
@@ -105,9 +110,16 @@ func (p Protection) WasReady(subject string) bool {
 // Unannounced repeats the forecast for one node of a batch, and returns the outages that the plan lacks.
 // The node's pods are evicted if drain is true, and stop otherwise.
 func (p Protection) Unannounced(now fact.Placement, node string, batch []string, drain bool) []Effect {
-	now.Nodes = slices.Clone(now.Nodes)
+	now.Nodes, now.Pods = slices.Clone(now.Nodes), slices.Clone(now.Pods)
 	for i, n := range now.Nodes {
-		now.Nodes[i].Ready = n.Ready || slices.Contains(batch, n.Name) // it is about to return
+		if slices.Contains(batch, n.Name) { // it is about to return
+			now.Nodes[i].Ready, now.Nodes[i].Taints = true, slices.DeleteFunc(slices.Clone(n.Taints), func(t corev1.Taint) bool {
+				return t.Key == corev1.TaintNodeNotReady || t.Key == corev1.TaintNodeUnreachable
+			})
+		}
+	}
+	for i := range now.Pods {
+		now.Pods[i].Crashing = false // a new pod may crash only until its database has moved
 	}
 	m := Maintenance{Node: node, Verb: "is out of service", Drain: drain}
 	if !drain {

@@ -78,14 +78,17 @@ func (m *Maintenance) record(ctx context.Context, c *cluster.Client, name string
 			return slices.ContainsFunc(m.Delta.Workloads, func(e plan.WorkloadEffect) bool { return e.Stranded && e.Workload == w.String() })
 		})
 	}
-	b.ignore(m.Protection().IsBroken)
+	b.ignore(m.Protection().WasCrashing)
 	ready, err := countReady(ctx, c, b.Workloads, func(w workload, pod *corev1.Pod) bool { return countsFor(name)(w, pod) && !cluster.IsCrashing(pod) })
 	if err != nil {
 		return err
 	}
 	for i, w := range b.Workloads {
-		owner, _ := w.read(ctx, c) // without the template, the run also waits for a redeployed workload
-		b.Workloads[i].Ready, b.Workloads[i].Template = ready[w.String()], templateOf(owner)
+		// The next drain must not cost a StatefulSet its majority, so the run also waits for a redeployed one.
+		if b.Workloads[i].Ready = ready[w.String()]; w.Kind != "StatefulSet" || ready[w.String()] == 1 {
+			owner, _ := w.read(ctx, c) // after an error, it waits too
+			b.Workloads[i].Template = templateOf(owner)
+		}
 	}
 	if b.Services, err = servicesOn(ctx, c, name, b.Workloads); err != nil {
 		return err

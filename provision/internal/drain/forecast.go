@@ -52,7 +52,9 @@ func (f *forecast) check(ctx context.Context, c *cluster.Client, holding []strin
 		}
 		f.replicas[w.String()] = w.desired(ctx, c)
 		for _, e := range outages { // with another number of pods, the workload's controller is still at work
-			if e.Workload == w.String() && pods == f.replicas[w.String()] && (slices.Contains(holding, e.Subject()) || slices.Contains(holding, e.Workload)) {
+			// A Service that the plan knows may get a pod from another workload.
+			holds := slices.Contains(holding, e.Workload) || slices.Contains(holding, e.Subject()) && !f.Protection().WasReady(e.Subject())
+			if holds && e.Workload == w.String() && pods == f.replicas[w.String()] {
 				summaries, subjects = append(summaries, e.Summary), append(subjects, e.Subject())
 			}
 		}

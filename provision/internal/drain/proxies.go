@@ -2,10 +2,10 @@ package drain
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"time"
 
 	"github.com/kinstall/kinstall/plan"
@@ -113,7 +113,8 @@ func restartProxies(ctx context.Context, s *step.Session, urls map[string]string
 	return group.Wait()
 }
 
-// hasSynced reports whether a kube-proxy has written its rules since it started.
+// hasSynced reports whether a kube-proxy has written its rules since it started. Its health endpoint
+// reports success before that.
 func hasSynced(ctx context.Context, s *step.Session, host, url string) bool {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -125,8 +126,8 @@ func hasSynced(ctx context.Context, s *step.Session, host, url string) bool {
 		return false
 	}
 	defer response.Body.Close()
-	var health struct {
-		Status map[string]any `json:"status"` // has an entry for each IP family that has been written
-	}
-	return json.NewDecoder(io.LimitReader(response.Body, 1<<16)).Decode(&health) == nil && len(health.Status) > 0
+	metrics, _ := io.ReadAll(io.LimitReader(response.Body, 1<<22))
+	return lastSync.Match(metrics)
 }
+
+var lastSync = regexp.MustCompile(`(?m)^kubeproxy_sync_proxy_rules_last_timestamp_seconds\S* [1-9]`)

@@ -5,12 +5,14 @@ import (
 	"context"
 	"maps"
 	"path"
-	"runtime"
+	"slices"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/kinstall/kinstall/provision/cluster"
@@ -43,14 +45,14 @@ func originOf(pod *corev1.Pod) origin {
 
 // unwanted reports whether the pod's controller wants no pod of its revision any more. If the run
 // restarts the workloads itself, a new revision does not count.
-func (o origin) unwanted(ctx context.Context, c *cluster.Client, restarting bool) bool {
+func (w *Watcher) unwanted(ctx context.Context, o origin) bool {
 	if o.controller.Name == "" {
 		return false
 	}
-	if restarting {
+	if w.restarting.Load() {
 		o.controller, o.revision = o.owner, ""
 	}
-	found, err := c.One(ctx, o.controller)
+	found, err := w.client.One(ctx, o.controller)
 	if err != nil || found == nil || found.GetDeletionTimestamp() != nil {
 		return err == nil
 	}
@@ -59,7 +61,21 @@ func (o origin) unwanted(ctx context.Context, c *cluster.Client, restarting bool
 	partition, _, _ := unstructured.NestedInt64(found.Object, "spec", "updateStrategy", "rollingUpdate", "partition")
 	revision, _, _ := unstructured.NestedString(found.Object, "status", "updateRevision")
 	revision = cmp.Or(revision, found.GetAnnotations()[appsv1.DeprecatedTemplateGeneration], o.revision)
-	return scalable && replicas == 0 || strategy == "RollingUpdate" && partition == 0 && o.revision != "" && revision != o.revision
+	edited := found.GetGeneration() != w.generations[found.GetUID()] // an earlier update may be stuck
+	return scalable && replicas == 0 || edited && strategy == "RollingUpdate" && partition == 0 && o.revision != "" && revision != o.revision
+}
+
+// readOrigins reads the pods and controllers that exist when the watch begins.
+func (w *Watcher) readOrigins(ctx context.Context) error {
+	w.generations = map[types.UID]int64{}
+	err := w.client.EachPod(ctx, "", "", func(pod *corev1.Pod) { w.origins.Store(podName{pod.Namespace, pod.Name, pod.UID}, originOf(pod)) })
+	for _, kind := range []string{"StatefulSet", "DaemonSet"} {
+		err = cmp.Or(err, w.client.Each(ctx, cluster.Selection{APIVersion: "apps/v1", Kind: kind}, func(o *unstructured.Unstructured) error {
+			w.generations[o.GetUID()] = o.GetGeneration()
+			return nil
+		}))
+	}
+	return err
 }
 
 // learn records the origins of a Service's new ready pods.
@@ -102,20 +118,29 @@ func (w *Watcher) readPod(ctx context.Context, name podName) *corev1.Pod {
 // excused reports whether the last pods of a Service would have stopped without the run. Without such
 // evidence, the run answers for the outage.
 func (w *Watcher) excused(ctx context.Context, last []podName) bool {
+	reasons := map[string]string{}
 	for _, name := range last {
 		known, _ := w.origins.Load(name)
-		o, _ := known.(origin)
-		if o.unwanted(ctx, w.client, w.restarting.Load()) {
-			w.Excuse(o.workload, ChangedByOwner)
-			return true
-		}
-		// A workload that the plan saw working may crash because of the run.
-		if pod := w.readPod(ctx, name); pod != nil && cluster.IsCrashing(pod) && !w.limits.WasReady(o.workload) {
-			w.Excuse(o.workload, crashLooping)
-			return true
+		switch o, _ := known.(origin); {
+		case w.unwanted(ctx, o):
+			reasons[o.workload] = ChangedByOwner
+		case !w.limits.WasReady(o.workload) && hasCrashed(w.readPod(ctx, name)): // one that worked may crash because of the run
+			reasons[o.workload] = crashLooping
+		default:
+			return false
 		}
 	}
-	return false
+	for workload, reason := range reasons {
+		w.Excuse(workload, reason)
+	}
+	return true
+}
+
+func hasCrashed(pod *corev1.Pod) bool {
+	return pod != nil && (cluster.IsCrashing(pod) || pod.DeletionTimestamp == nil && slices.ContainsFunc(pod.Status.ContainerStatuses, func(s corev1.ContainerStatus) bool {
+		run := cmp.Or(s.State.Terminated, s.LastTerminationState.Terminated)
+		return run != nil && run.Reason != "Unknown" && time.Since(run.FinishedAt.Time) < time.Minute
+	}))
 }
 
 // Excuse says once why the run does not wait for a workload.

@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/kinstall/kinstall/plan"
@@ -39,11 +39,12 @@ type Outage struct {
 // Watcher measures the outages of all Services. A Service has no outage if it was broken before
 // the run, or if its owner has stopped its pods. The methods of a nil Watcher do nothing.
 type Watcher struct {
-	client *cluster.Client
-	limits plan.Protection
-	log    func(string)
-	stop   func()
-	ports  map[string][]string // the partial ports that each Service had at first
+	client      *cluster.Client
+	limits      plan.Protection
+	log         func(string)
+	stop        func()
+	ports       map[string][]string // the partial ports that each Service had at first
+	generations map[types.UID]int64 // those that the StatefulSets and DaemonSets had at first
 
 	origins    sync.Map    // the origin of each podName
 	named      sync.Map    // the workloads that Excuse has named
@@ -76,7 +77,7 @@ const AsAnnounced = ", as announced"
 // Watch reads the Services, and follows them until Stop is called. It logs each outage at once.
 func Watch(ctx context.Context, c *cluster.Client, limits plan.Protection, log func(string), onPanic panics.Handler) (*Watcher, error) {
 	w := &Watcher{client: c, limits: limits, log: log, ports: map[string][]string{}, services: map[string]*service{}}
-	if err := c.EachPod(ctx, "", "", func(pod *corev1.Pod) { w.origins.Store(podName{pod.Namespace, pod.Name, pod.UID}, originOf(pod)) }); err != nil {
+	if err := w.readOrigins(ctx); err != nil {
 		return nil, err
 	}
 	version, err := w.list(ctx)
@@ -189,7 +190,7 @@ func (w *Watcher) measure(ctx context.Context, name string, all map[string][]End
 	deleted := len(all) == 0 && IsDeleted(ctx, w.client, name)
 	ready, before := readyPods(name, slices.Concat(slices.Collect(maps.Values(all))...)), w.services[name]
 	up := len(ready) > 0
-	begins := before != nil && before.up && !up && !w.limits.IsBroken(Subject(name)) && !w.excused(ctx, before.last)
+	begins := before != nil && before.up && !up && !w.limits.WasCrashing(Subject(name)) && !w.excused(ctx, before.last)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if deleted {
