@@ -14,7 +14,7 @@ type Restore struct {
 	Bump      int64  `json:"bump"`
 	ClusterID uint64 `json:"cluster_id,string"`
 	// Unmanaged lists the objects and releases that kinstall once applied, and had left in the cluster
-	// before the restore. It is nil if the API could not be read.
+	// before the restore, and the kinds that could not be listed. It is nil if the API could not be read.
 	Unmanaged []string `json:"unmanaged"`
 	// Required is true if the members' earlier data must not be used either.
 	Required bool `json:"required,omitempty"`

@@ -149,6 +149,8 @@ func (j *judge) noQuorumHint(found fact.EtcdMembers) string {
 	switch {
 	case slices.ContainsFunc(j.EtcdDataProblems(), func(p plan.Problem) bool { return p.Code == reverted.CodeMajority }):
 		return "follow the hint for " + reverted.CodeMajority
+	case slices.ContainsFunc(j.EtcdDataProblems(), func(p plan.Problem) bool { return p.Code == "restore-unfinished" }):
+		return "follow the hint for restore-unfinished"
 	case 2*len(running) > len(found.Members) && len(stuck) > 0:
 		return "do not restore, but follow the hints for these members. " + strings.Join(stuck, "; ")
 	case 2*len(running) > len(found.Members):

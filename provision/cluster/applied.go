@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"strconv"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -20,11 +21,12 @@ import (
 type Applied struct {
 	Objects  []resource.Object  // without manifests
 	Releases []resource.Release // those whose last revision is kinstall's
+	Foreign  []resource.ID      // the objects and releases that have another owner
 	Unread   []string           // the kinds that could not be listed
 }
 
-// Applied searches all kinds. It omits the objects that a GitOps tool has taken over. It does not wait
-// for a custom or aggregated API, because its pods may not be running.
+// Applied searches all kinds. It does not wait for a custom or aggregated API, because its pods may
+// not be running.
 func (c *Client) Applied(ctx context.Context) (found Applied, err error) {
 	var lists []*metav1.APIResourceList
 	if err := c.retry(ctx, "list the kinds", nil, func(context.Context) (err error) {
@@ -40,18 +42,15 @@ func (c *Client) Applied(ctx context.Context) (found Applied, err error) {
 	for _, list := range discovery.FilteredBy(discovery.SupportsAllVerbs{Verbs: []string{"list", "delete"}}, lists) {
 		version, _ := schema.ParseGroupVersion(list.GroupVersion)
 		for _, r := range list.APIResources {
-			var objects []resource.Object
 			read := func(ctx context.Context) error {
-				objects = nil
 				return pager.New(func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
 					return c.metadata.Resource(version.WithResource(r.Name)).List(ctx, o)
 				}).EachListItem(ctx, metav1.ListOptions{}, func(item runtime.Object) error {
 					meta := item.(*metav1.PartialObjectMetadata).ObjectMeta
 					if key := [2]string{meta.Namespace, meta.Labels["name"]}; r.Kind == "Secret" && revisionOf(meta) > revisionOf(releases[key]) {
 						releases[key] = meta
-					} else if isOwn(meta, version.WithKind(r.Kind)) {
-						objects = append(objects, resource.Object{APIVersion: list.GroupVersion, Kind: r.Kind, Namespace: meta.Namespace, Name: meta.Name})
 					}
+					found.add(meta, version.WithKind(r.Kind))
 					return nil
 				})
 			}
@@ -62,14 +61,15 @@ func (c *Client) Applied(ctx context.Context) (found Applied, err error) {
 					return found, err
 				}
 			case read(ctx) != nil:
-				found.Unread = append(found.Unread, r.Name+"."+version.Group)
+				found.Unread = append(found.Unread, r.Kind)
 			}
-			found.Objects = append(found.Objects, objects...)
 		}
 	}
 	for key, meta := range releases {
-		if meta.Labels[helm.RevisionLabel] == meta.Labels["version"] && meta.Labels["status"] != "uninstalled" {
-			found.Releases = append(found.Releases, resource.Release{Namespace: key[0], Name: key[1]})
+		if r := (resource.Release{Namespace: key[0], Name: key[1]}); meta.Labels[helm.RevisionLabel] != meta.Labels["version"] {
+			found.Foreign = append(found.Foreign, r.ID())
+		} else if meta.Labels["status"] != "uninstalled" && !slices.Contains(found.Foreign, r.ID()) {
+			found.Releases = append(found.Releases, r)
 		}
 	}
 	return found, nil
@@ -84,14 +84,22 @@ func revisionOf(meta metav1.ObjectMeta) int {
 	return n
 }
 
-func isOwn(meta metav1.ObjectMeta, kind schema.GroupVersionKind) bool {
-	if meta.Annotations[resource.AppliedAnnotation] == "" || revisionOf(meta) > 0 {
-		return false
-	}
+// add may add an object twice, if a list is repeated.
+func (a *Applied) add(meta metav1.ObjectMeta, kind schema.GroupVersionKind) {
 	live := &unstructured.Unstructured{}
 	live.SetGroupVersionKind(kind)
 	live.SetLabels(meta.Labels)
 	live.SetAnnotations(meta.Annotations)
 	live.SetManagedFields(meta.ManagedFields)
-	return appliedBy(live, FieldManager) && gitOpsTool(live) == ""
+	tool := gitOpsTool(live)
+	if id := resource.NewID(resource.KindRelease, helm.ReleaseOf(live)); tool != "" && id.Name() != "" && !slices.Contains(a.Foreign, id) {
+		a.Foreign = append(a.Foreign, id)
+	}
+	switch o := (resource.Object{APIVersion: live.GetAPIVersion(), Kind: kind.Kind, Namespace: meta.Namespace, Name: meta.Name}); {
+	case meta.Annotations[resource.AppliedAnnotation] == "", revisionOf(meta) > 0:
+	case appliedBy(live, FieldManager) && tool == "":
+		a.Objects = append(a.Objects, o)
+	case len(meta.OwnerReferences) == 0: // a controller copies annotations
+		a.Foreign = append(a.Foreign, o.ID())
+	}
 }

@@ -74,8 +74,18 @@ func (b Backend) Read(r Request, environ []string, now time.Time) *Loaded {
 	}
 	l.Inventory, l.Lock, l.Diags = b.Load(r.File, options)
 	if options.Unread = "unread-"; r.Partial && l.Diags.HasErrors() {
+		options.ReadFile = func(path string) ([]byte, error) {
+			content, err := read(path)
+			if err == nil || !slices.Contains(r.VarFiles, path) {
+				return content, err
+			}
+			if encrypted[path] = true; filepath.Ext(path) == ".json" { // its variables get placeholders
+				return []byte("{}"), nil
+			}
+			return nil, nil
+		}
 		if inv, lock, diags := b.Load(r.File, options); !diags.HasErrors() {
-			l.Inventory, l.Lock, l.Diags, l.Unread = inv, lock, diags, []string{"the sensitive variables"}
+			l.Inventory, l.Lock, l.Diags, l.Unread = inv, lock, diags, []string{"some variables"}
 		}
 	}
 	maps.DeleteFunc(l.Files, func(path string, _ *hcl.File) bool { return encrypted[path] }) // diagnostics must not quote them

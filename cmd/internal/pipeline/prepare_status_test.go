@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/kinstall/kinstall/plan/saved"
 )
 
 func TestStatusNeedsNoSecretsOrDownloads(t *testing.T) {
@@ -37,7 +39,7 @@ addon "c" {
 `), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	l := Real().Read(Request{File: "i.hcl", Partial: true}, nil, time.Now())
+	l := Real().Read(Request{File: "i.hcl", Partial: true, Options: saved.Options{VarFiles: []string{"a.json", "b.hcl"}}}, nil, time.Now())
 	if l.Diags.HasErrors() {
 		t.Fatal(l.Diags.Errs())
 	}
@@ -45,7 +47,7 @@ addon "c" {
 	if err != nil || diags.HasErrors() {
 		t.Fatal(err, diags.Errs())
 	}
-	want := []string{"admission.yaml", "authentication.yaml", "password", "the add-on c", "the add-on m", "the digests of some downloads", "the sensitive variables"}
+	want := []string{"admission.yaml", "authentication.yaml", "password", "some variables", "the add-on c", "the add-on m", "the digests of some downloads"}
 	if diff := cmp.Diff(want, slices.Sorted(slices.Values(append(l.Unread, p.Unread...)))); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}

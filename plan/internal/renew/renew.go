@@ -9,6 +9,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/apply"
+	"github.com/kinstall/kinstall/plan/internal/etcd"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/rolling"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -24,6 +25,7 @@ type Planner struct {
 func (p Planner) Diff(v model.View) *apply.Delta {
 	v.Leaving = nil
 	d := &apply.Delta{View: v}
+	d.Problems = etcd.NeedsRestore(v)
 	items, _ := apply.Compare(d, withCertificates(func(c *resource.Certificate) { c.RenewNow = p.All }))
 	due := map[model.StepID]bool{}
 	for _, item := range items {

@@ -125,18 +125,29 @@ func (s steps) addSteps(g *order.Graph) {
 			item.Change.Reasons = []resource.Reason{{Cause: resource.Unknown, Text: "the cluster's objects will be those of the backup"}}
 		}
 	}
-	first := s.members[0]
-	add(model.Cluster, resource.RestoredObjects{
-		Restore:    fact.Restore{Backup: first.Snapshot.Path, SHA256: first.Snapshot.SHA256, Token: first.Token, Bump: first.Bump, ClusterID: first.ClusterID(), Required: s.required, Unmanaged: cmp.Or(etcd.UnfinishedRestore(g.View), &fact.Restore{}).Unmanaged},
-		HandedOver: s.handedOver, Serving: first.Now != "" && !s.required,
-	}, slices.Concat(stopped, model.APIServerGates(g.Items), model.StepsOf(g.Items, func(item model.Item) bool {
-		return item.Step.Resource.ID() == layout.EtcdGateID || item.Step.ID().Kind() == resource.KindEtcdAccess
-	})))
 	restartControlPlane(g, s.members[0].Now != "")
 	g.Insert(slices.Concat(items, lostNodes(g, s.members[0].Snapshot.Contents)))
 	if s.backupLacksCA {
 		g.RestartWorkloads()
 	}
+	s.finish(g)
+}
+
+// finish adds the step that ends the restore, after all steps that an apply would not repeat. The
+// charts wait for it, because they may take over an object that it deletes.
+func (s steps) finish(g *order.Graph) {
+	first := s.members[0]
+	r := resource.RestoredObjects{HandedOver: s.handedOver, Serving: first.Now != "" && !s.required, Restore: fact.Restore{
+		Backup: first.Snapshot.Path, SHA256: first.Snapshot.SHA256, Token: first.Token, Bump: first.Bump, ClusterID: first.ClusterID(),
+		Required: s.required, Unmanaged: cmp.Or(etcd.UnfinishedRestore(g.View), &fact.Restore{}).Unmanaged,
+	}}
+	kinds := []resource.Kind{resource.KindEtcdRestore, resource.KindEtcdAccess, resource.KindStaticPod, resource.KindWorkloadRestart}
+	step := &model.Step{Host: model.Cluster, Resource: r, After: model.SortedIDs(slices.Concat(model.APIServerGates(g.Items), model.StepsOf(g.Items, func(item model.Item) bool {
+		return item.Step.Resource.ID() == layout.EtcdGateID || slices.Contains(kinds, item.Step.ID().Kind()) && item.Change.Action != resource.Delete
+	})))}
+	g.Follow(model.StepsOf(g.Items, func(item model.Item) bool { return item.Step.ID().Kind() == resource.KindRelease }), []model.StepID{step.ID()})
+	change, _ := r.Diff(g.Observed.Cluster) // never fails
+	g.Insert([]model.Item{{Step: step, Change: &change}})
 }
 
 // restartControlPlane restarts the control-plane pods after a restore, so that they drop their

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
@@ -134,7 +135,8 @@ func (ap *Appliers) Applied(addon string) *cluster.Release {
 
 // mayDelete returns a function that decides whether Helm may delete an object of the add-on. A
 // deletion is allowed only if the plan showed it to the user. An object that does not appear in the
-// plan at all is kept and gets a state record, so that the next plan shows its deletion.
+// plan at all is kept and gets a state record, so that the next plan shows its deletion. Only a
+// restore deletes a binding at once.
 func (ap *Appliers) mayDelete(addon string) cluster.MayDelete {
 	deletes := map[string]bool{} // by UID
 	for _, item := range ap.Delta.Items {
@@ -146,6 +148,13 @@ func (ap *Appliers) mayDelete(addon string) cluster.MayDelete {
 	}
 	return func(id resource.ID, uid string) bool {
 		approved, decided := deletes[uid]
+		if o, _ := resource.ParseObjectID(id); !decided && ap.Delta.ReplacesEtcdData() {
+			if o.Group() == "rbac.authorization.k8s.io" && strings.HasSuffix(o.Kind, "Binding") {
+				ap.Fleet.Options.Log("Deleted, because the inventory no longer grants this access: " + o.Title())
+				return true
+			}
+			ap.Fleet.Options.Log("In the backup, but no longer in its chart: " + o.Title() + ". The next plan treats it as removed")
+		}
 		if !decided {
 			for _, m := range ap.claimHosts() {
 				m.State.Put(id, resource.Object{Addon: true, Owner: addon}.Remembered())

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -39,15 +40,27 @@ func endAccess(ctx context.Context, c *cluster.Client, returned, wanted map[iden
 		return nil, err
 	}
 	for _, id := range grants {
-		if name, ok := resource.AdministratorOf(id); ok {
-			err = c.ApplyObject(ctx, resource.FormerAdministrator(name, time.Now()), nil)
+		failed := c.DeleteObject(ctx, id)
+		if err = errors.Join(err, failed); failed == nil {
+			revoked = append(revoked, id)
 		}
-		if err = errors.Join(err, c.DeleteObject(ctx, id)); err != nil {
-			return revoked, err
-		}
-		revoked = append(revoked, id)
 	}
-	return revoked, nil
+	return revoked, err
+}
+
+// recordFormerAdministrators only warns about an error, because a webhook may be down after a restore.
+func (ap *Appliers) recordFormerAdministrators(ctx context.Context, revoked []resource.ID) {
+	for _, id := range revoked {
+		name, ok := resource.AdministratorOf(id)
+		if !ok {
+			continue
+		}
+		if err := ap.Patch(ctx, func(ctx context.Context, c *cluster.Client) error {
+			return c.ApplyObject(ctx, resource.FormerAdministrator(name, time.Now()), nil)
+		}); err != nil {
+			ap.Fleet.Options.Log(fmt.Sprintf("Warning: no plan will warn if the administrator %s returns: %v", name, err))
+		}
+	}
 }
 
 func grantsAccess(o *unstructured.Unstructured, used map[rbacv1.Subject]bool) bool {

@@ -57,9 +57,9 @@ func (ap *Appliers) readUnmanaged(ctx context.Context) (ids []string) {
 			return err // without the retries of Applied
 		}
 		found, err := c.Applied(ctx)
-		if err == nil && len(found.Unread) == 0 {
-			ids = []string{}
-			for id := range recordsOf(found) {
+		if err == nil {
+			ids = append([]string{}, found.Unread...)
+			for _, id := range slices.AppendSeq(found.Foreign, maps.Keys(recordsOf(found))) {
 				if !wanted[identityOf(id)] {
 					ids = append(ids, string(id))
 				}
@@ -88,11 +88,11 @@ func (ap *Appliers) sortOut(ctx context.Context, handedOver bool) error {
 	for id := range records {
 		switch key := identityOf(id); {
 		case wanted[key]:
+		case key.kind == "CustomResourceDefinition" && (recorded[key] || ap.unmanaged == nil): // it may be a current chart's
 		case recorded[key], key.kind == "ClusterRoleBinding" && strings.HasPrefix(key.name, "kinstall:"):
 			returned[key] = true
 		case slices.ContainsFunc(ap.unmanaged, func(other string) bool { return identityOf(resource.ID(other)) == key }): // it was handed over, or kept when its add-on was removed
-		case ap.unmanaged == nil && key.kind == "CustomResourceDefinition": // it may be a chart's
-		case ap.unmanaged == nil && handedOver:
+		case handedOver && (ap.unmanaged == nil || slices.Contains(ap.unmanaged, key.kind)):
 			uncertain = append(uncertain, id)
 		default:
 			returned[key] = true
@@ -103,6 +103,7 @@ func (ap *Appliers) sortOut(ctx context.Context, handedOver bool) error {
 	if err != nil {
 		return err
 	}
+	ap.recordFormerAdministrators(ctx, revoked)
 	maps.DeleteFunc(records, func(id resource.ID, _ fact.Record) bool {
 		return !returned[identityOf(id)] || slices.Contains(revoked, id)
 	})

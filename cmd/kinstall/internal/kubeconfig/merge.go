@@ -32,7 +32,7 @@ func Merge(config []byte, file string, force bool) (context string, err error) {
 		return "", exit.Usage("repair the file, or name another one with -out", "nothing was merged: %v", err)
 	}
 	if taken := conflicts(all, added); len(taken) > 0 && !force {
-		return "", exit.Usage("rename these entries, or add -force to replace them", "nothing was merged: your kubeconfig uses these names for another cluster or login: %s", strings.Join(taken, ", "))
+		return "", exit.Usage("rename these entries. To replace them, as after a rotation of the CA, add -force", "nothing was merged: your kubeconfig uses these names for another cluster or login: %s", strings.Join(taken, ", "))
 	}
 	for name, cluster := range added.Clusters {
 		old := cmp.Or(all.Clusters[name], cluster) // keep settings such as proxy-url
@@ -69,11 +69,11 @@ func makePrivate(file string) error {
 	return os.Chmod(file, info.Mode()&0o700)
 }
 
-// conflicts returns the entries that a merge would lose. A cluster is the same if it has the same
-// server or the same CA, because a move changes only the one, and a rotation only the other.
+// conflicts returns the entries that a merge would lose. Only the CA identifies a cluster, because
+// two sites may use the same private address.
 func conflicts(all, added *api.Config) (taken []string) {
 	for name, c := range added.Clusters {
-		if old := all.Clusters[name]; old != nil && old.Server != c.Server && !bytes.Equal(old.CertificateAuthorityData, c.CertificateAuthorityData) {
+		if old := all.Clusters[name]; old != nil && !sharesCA(old.CertificateAuthorityData, c.CertificateAuthorityData) {
 			taken = append(taken, "cluster "+name)
 		}
 	}
@@ -93,6 +93,9 @@ func conflicts(all, added *api.Config) (taken []string) {
 	slices.Sort(taken)
 	return slices.Compact(taken)
 }
+
+// sharesCA allows for a rotation, during which a bundle has both CAs.
+func sharesCA(a, b []byte) bool { return len(a) > 0 && (bytes.Contains(a, b) || bytes.Contains(b, a)) }
 
 func commonName(login *api.AuthInfo) string {
 	certificate, err := resource.ParseCertificate(login.ClientCertificateData)

@@ -29,9 +29,9 @@ func TestMerge(t *testing.T) {
 		force  bool
 		want   string // FILE CONTEXT SERVER NAMESPACE KEY; or the error
 	}{
-		{"a rotated CA", config("prod", "p", "new", "", "3"), false, "first other o  1, second prod p shop 3"},
+		{"a rotation", config("prod", "p", "p and new", "", "3"), false, "first other o  1, second prod p shop 3"},
 		{"a new cluster", config("test", "t", "t", "", "4"), false, "first other o  1, second prod p shop 3, first test t  4"},
-		{"a namesake", config("prod", "x", "x", "", "5"), false, "another cluster or login: cluster prod"},
+		{"a namesake", config("prod", "p", "x", "", "5"), false, "another cluster or login: cluster prod"},
 		{"a namesake with -force", config("prod", "x", "x", "", "5"), true, "first other o  1, second prod x shop 5, first test t  4"},
 	} {
 		_, refused := Merge(c.config, "", c.force)
