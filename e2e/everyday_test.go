@@ -56,9 +56,6 @@ func (w *world) briefly(t *testing.T, command string, wanted ...string) string {
 func TestOperationsEveryday(t *testing.T) {
 	partOf(t, "operations")
 	w := newUntidyWorld(t, "e2e-everyday", 12, "dns {", `authorization { administrators = ["anna", "ben"] }
-runtime "containerd" {
-  # no registry yet
-}
 dns {`)
 	inventory := filepath.Base(w.inventory)
 	t.Run("a colleague finishes a restore, which ends the access that came back", func(t *testing.T) {
@@ -109,7 +106,7 @@ until grep -q 's] .* etcd-restore ' log; do kill -0 $! || { cat log; exit 1; }; 
 	})
 	t.Run("a registry's password changes, and monitoring lacks it", func(t *testing.T) {
 		before := must(os.ReadFile(w.inventory))
-		w.edit(t, "# no registry yet", "registry \"registry.example\" {\nusername = \"a\"\npassword_file = \"password\"\n}")
+		w.edit(t, `runtime "containerd" {`, "runtime \"containerd\" {\nregistry \"registry.example\" {\nusername = \"a\"\npassword_file = \"password\"\n}")
 		w.put(t, "password", []byte("first"), 0o600)
 		w.apply(t)
 		w.put(t, "password", []byte("second"), 0o600)
