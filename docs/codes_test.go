@@ -43,7 +43,7 @@ func TestCodes(t *testing.T) {
 func codesIn(t *testing.T, root string) map[string]token.Position {
 	files, packages := token.NewFileSet(), map[string][]*ast.File{}
 	err := filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
-		if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") || strings.Contains(path, "inventory") || strings.Contains(path, "render") {
+		if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") || strings.Contains(path, "/inventory/") || strings.Contains(path, "render") {
 			return err
 		}
 		file, err := parser.ParseFile(files, path, nil, 0)

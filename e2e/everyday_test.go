@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -42,10 +43,17 @@ func newUntidyWorld(t *testing.T, name string, applications int, edits ...string
 // briefly runs a routine task, which must succeed and print about a screen and the wanted texts.
 func (w *world) briefly(t *testing.T, command string, wanted ...string) string {
 	t.Helper()
-	const mostLines = 75
+	mostLines := 75
+	if strings.Contains(command, "-renew-now") { // it has a rolling update of every component
+		mostLines = 100
+	}
 	r := w.mustRun(t, append(strings.Fields(command), w.inventory)...)
 	said := r.stdout + r.stderr
-	if t.Logf("%s: %d lines, %s", command, strings.Count(said, "\n"), r); strings.Count(said, "\n") > mostLines {
+	counted := said
+	if command == "apply -yes" { // without the diffs that follow from the edit
+		counted = regexp.MustCompile(`(?ms)^# (workstation|host \S+ \([0-9.]+\))$.*?[^@]\n\n`).ReplaceAllString(said, "")
+	}
+	if t.Logf("%s: %d lines, %s", command, strings.Count(said, "\n"), r); strings.Count(counted, "\n") > mostLines {
 		t.Errorf("%s prints more than %d lines", command, mostLines)
 	}
 	etcdSays(t, oneLine(said), wanted...)

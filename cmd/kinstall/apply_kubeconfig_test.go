@@ -25,7 +25,7 @@ func TestApplyWritesKubeconfig(t *testing.T) {
 		"JSON":       {flags: "-json", content: written, out: "}\n"},
 		"existing file": {
 			setup:   func(th *testHarness) { write(th.t, "admin.conf", "other clusters") },
-			content: "other clusters", err: "kinstall kubeconfig lab.hcl -out admin.conf -force",
+			content: "other clusters", err: "kinstall kubeconfig lab.hcl -out admin.conf -merge",
 		},
 		"failed apply":      {setup: func(th *testHarness) { th.fleet.apply = failFirst(exitFailed("write file")) }, code: exit.Failure},
 		"missing directory": {flags: "-kubeconfig missing/admin.conf", code: exit.Failure, err: "the apply succeeded, but"},

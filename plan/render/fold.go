@@ -151,33 +151,6 @@ func (t *text) repeated(s section) (rest []entry, taken int, host string) {
 	return rest, taken, host
 }
 
-// installedKinds are the resources that hold no data of the user, and that an apply can install again.
-var installedKinds = []resource.Kind{
-	resource.KindUnit, resource.KindStaticPod, resource.KindFile, resource.KindBlock, resource.KindAuthorityFile, resource.KindCertificate,
-	resource.KindRotatedCertificate, resource.KindArtifact, resource.KindImage, resource.KindFirewallRule, resource.KindRoute, resource.KindStaticRoutes, resource.KindLink,
-}
-
-// withoutUninstalled counts what a host loses when it is removed or reset, and returns the other entries.
-func (t *text) withoutUninstalled(entries []entry) []entry {
-	if t.options.Verbose || !slices.ContainsFunc(entries, func(e entry) bool { return e.ID.Kind() == resource.KindReset || t.doc.host(e.Host).Leaves }) {
-		return entries
-	}
-	var services []string
-	rest := slices.DeleteFunc(slices.Clone(entries), func(e entry) bool {
-		routine := e.Action == resource.Delete && slices.Contains(installedKinds, e.ID.Kind())
-		if routine && (e.ID.Kind() == resource.KindUnit || e.ID.Kind() == resource.KindStaticPod) {
-			services = append(services, e.Name)
-		}
-		return routine
-	})
-	others := len(entries) - len(rest) - len(services)
-	if others < worthFolding {
-		return entries
-	}
-	t.hanging(red, "  - ", spaces(bodyIndent), strings.Join(append(services, fmt.Sprintf("%d installed files, images and network rules (-verbose lists them)", others)), ", "))
-	return rest
-}
-
 // withoutCommonReason avoids repeating the same reason for many deferred changes ("known after
 // apply"). It prints their most common reason once, and returns a copy of the entries in which that
 // reason is cleared.

@@ -266,7 +266,7 @@ func (t *text) section(s section) {
 		t.hint(t.doc.Cluster.Hint)
 	}
 	entries, more, host := t.repeated(s)
-	for _, e := range t.withoutCommonReason(t.withoutUninstalled(entries)) {
+	for _, e := range t.withoutCommonReason(t.withoutRoutine(entries)) {
 		t.entry(e)
 	}
 	if more > 0 {

@@ -48,6 +48,9 @@ type Certificate struct {
 	RenewNow     bool // renew it even if it is not due
 }
 
+// RenewedOnRequest is the reason for a change that Certificate.RenewNow causes.
+var RenewedOnRequest = Reason{Expiry, "renewed on request"}
+
 func (c Certificate) ID() ID { return NewID(KindCertificate, c.Path) }
 
 // KeyOwn is the private key's ownership.
@@ -268,7 +271,7 @@ func (c Certificate) judge(cert *x509.Certificate, now time.Time, issuedHere boo
 	}
 	switch left := cert.NotAfter.Sub(now); {
 	case c.RenewNow && left >= 0:
-		reasons = append(reasons, Reason{Expiry, "renewed on request"})
+		reasons = append(reasons, RenewedOnRequest)
 	case left < c.RenewBefore && withIssuer:
 	case left < min(0, c.RenewBefore):
 		reasons = append(reasons, Reason{Expiry, "expired " + english.Count(int(-left/(24*time.Hour)), "day") + " ago"})

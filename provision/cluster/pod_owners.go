@@ -62,6 +62,9 @@ func IsSteady(pod *corev1.Pod) bool { return IsServing(pod) && !IsCrashing(pod) 
 // stableRun is how long a container must run before the kubelet resets its restart backoff.
 const stableRun = 10 * time.Minute
 
+// statusDelay is how old a pod's status may be, for example after a restart of the API server.
+const statusDelay = 30 * time.Second
+
 // IsCrashing reports whether a container of a pod is in a crash loop. One that is running counts
 // until it has run twice as long as the last time, but for at most two minutes.
 func IsCrashing(pod *corev1.Pod) bool {
@@ -83,7 +86,7 @@ func IsCrashing(pod *corev1.Pod) bool {
 		case now.Waiting != nil && now.Waiting.Reason == "CrashLoopBackOff":
 			return true
 		case !crashed(last):
-		case now.Running != nil && s.RestartCount > 1 && time.Since(now.Running.StartedAt.Time) < min(2*length(last)+settling, 2*time.Minute),
+		case now.Running != nil && s.RestartCount > 1 && time.Since(now.Running.StartedAt.Time) < min(2*length(last)+statusDelay, 2*time.Minute),
 			crashed(now.Terminated) && pod.DeletionTimestamp == nil && (i < len(pod.Status.ContainerStatuses) || now.Terminated.ExitCode != 0):
 			return true
 		}

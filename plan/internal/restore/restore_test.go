@@ -97,6 +97,7 @@ func TestRestoreRunningCluster(t *testing.T) {
 
 	// The apply was killed after one member was restored.
 	next := emei.Step.Resource.(resource.EtcdRestore) //nolint:forcetypeassert // by its kind
+	plantest.RestoreBegins(observed, d)
 	etcdHas(observed, p, "emei", next.ClusterID())
 	for host, item := range restored(p.Diff(observed), resource.KindEtcdRestore) {
 		other := item.Step.Resource.(resource.EtcdRestore) //nolint:forcetypeassert // by its kind
@@ -104,8 +105,9 @@ func TestRestoreRunningCluster(t *testing.T) {
 			t.Errorf("%s: %s with the token %s after %s", host, item.Change.Action, other.Token, next.Token)
 		}
 	}
-	// Once all members are restored, the same command starts a new restore.
-	for _, host := range []string{"shaolin", "wudang"} {
+	// Once the restore has finished, the same command starts a new one.
+	for host := range restores {
+		observed.Facts(host).Put(fact.Key{Kind: fact.KindFile, Name: fact.RestorePath}, fact.File{})
 		etcdHas(observed, p, host, next.ClusterID())
 	}
 	for host, item := range restored(p.Diff(observed), resource.KindEtcdRestore) {
@@ -155,6 +157,7 @@ func TestRestoredRevisions(t *testing.T) {
 
 		// The apply was killed after one member was restored, and etcd is down.
 		next := restored(old.Restore(test.backup).Diff(observed), resource.KindEtcdRestore)["emei"].Step.Resource.(resource.EtcdRestore) //nolint:forcetypeassert // by its kind
+		plantest.RestoreBegins(observed, old.Restore(test.backup).Diff(observed))
 		etcdHas(observed, old, "emei", next.ClusterID())
 		found.Revision = 0
 		observed.Cluster.Put(fact.EtcdMembersKey, found)

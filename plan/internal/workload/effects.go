@@ -94,7 +94,7 @@ func (all verdicts) add(g *group, v verdict) {
 // addBroken names the workloads that the run ignores, because they are down before it.
 func (all verdicts) addBroken(groups map[string]*group) {
 	for _, g := range groups {
-		if p := g.pods[0]; g.isBroken() && p.Role != fact.Job {
+		if p := g.pods[0]; g.isBroken() && p.Role == fact.Replica || g.isCrashing() && p.Role == fact.NodeOnly { // a static pod's readiness lags
 			state := "is not ready"
 			if g.isCrashing() {
 				state = "is crash-looping"

@@ -62,7 +62,7 @@ func TestForecastOfServices(t *testing.T) {
 		{name: "an old kubelet restarts", pods: behind(s, replicas("w", func(p *fact.PlacedPod) { daemon(p); p.Probed = true }, "a")), rest: Reprobe,
 			want: "! Service s is down while a reboots: 1 endpoint in w, and a kubelet older than 1.35 reports its pods as not ready when it starts"},
 		{name: "a broken canary", pods: behind(s, replicas("w", nil, "a"), replicas("v", func(p *fact.PlacedPod) { p.Ready = false }, "b")),
-			want: "! w is down while it moves from a to another node: 1 replica\nService s has only 1 of 2 replicas ready, so a waits for another one"},
+			want: "! w is down while it moves from a to another node: 1 replica\nService s has only 1 of 2 replicas ready, so a waits for another one\nv is not ready before the run, and is not protected"},
 		{name: "all instances", pods: behind(&fact.Service{Name: "r"}, behind(s, replicas("w", primary, "a")), replicas("w", local, "b")),
 			want: "! Service s may be down while an operator moves it away from a: 1 endpoint in w\nService r stays up, but may lose requests while an operator restarts the pods of w" + degraded},
 		{name: "a failover without a budget", pods: append(behind(s, replicas("w", func(p *fact.PlacedPod) { local(p); p.Primary = true }, "a")), behind(&fact.Service{Name: "ro"}, replicas("w", local, "b"))...),
