@@ -9,7 +9,7 @@ import (
 )
 
 func TestDigestsStopWithoutANetwork(t *testing.T) {
-	gone := httptest.NewServer(nil)
+	gone := httptest.NewTLSServer(nil)
 	gone.Close()
 	s, err := New(Config{CacheDir: t.TempDir(), Source: gone.URL})
 	if err != nil {
