@@ -67,7 +67,7 @@ func TestRebootResumes(t *testing.T) {
 	var left atomic.Int64 // the number of writes until the run is killed
 	left.Store(1000)
 	for name, h := range f.hosts {
-		f.directory(t, name)
+		f.directory(name)
 		h.answer = func(script string, _, _ io.Writer) (int, bool) {
 			return 90, strings.Contains(script, "kinstall_token=") && left.Add(-1) < 0
 		}

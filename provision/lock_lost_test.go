@@ -23,7 +23,7 @@ import (
 func TestLockIsReacquired(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin", "wudang")
-	path := f.directory(t, "shaolin")
+	path := f.directory("shaolin")
 	delta := f.survey(t)
 	for range 2 {
 		f.hosts["shaolin"].DropConnections()
@@ -82,7 +82,7 @@ func TestLockIsNotReacquired(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newFleet(t, fleet.Options{RetakeTimeout: c.patience}, "shaolin")
-			path := f.directory(t, "shaolin")
+			path := f.directory("shaolin")
 			delta := f.survey(t)
 			client := f.Machines["shaolin"].SSH()
 			c.lose(t, f.hosts["shaolin"])

@@ -69,7 +69,7 @@ func (f *testFleet) roles(roles map[string]string) {
 
 // The method directory adds a step that creates a directory on the host, and returns the
 // directory's path. The step does not need root.
-func (f *testFleet) directory(t *testing.T, host string) string {
+func (f *testFleet) directory(host string) string {
 	path := f.hosts[host].path("/etc/made")
 	f.step(host, resource.Directory{Path: path, Ownership: byRoot(0o755)})
 	return path
@@ -217,7 +217,7 @@ func TestNotLockedIsNotWritten(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang")
-			good, bad := f.directory(t, "shaolin"), f.directory(t, "wudang")
+			good, bad := f.directory("shaolin"), f.directory(t, "wudang")
 			c.break_(t, f.hosts["wudang"])
 			free, err := f.Lock(t.Context(), []string{"shaolin", "wudang"}, "apply")
 			if err != nil {
@@ -266,7 +266,7 @@ func TestNotLockedIsNotWritten(t *testing.T) {
 func TestNothingIsWrittenWithoutLocks(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
-	path := f.directory(t, "shaolin")
+	path := f.directory("shaolin")
 	delta := f.survey(t)
 	f.unlock()
 	report, err := f.executor().Apply(t.Context(), delta)

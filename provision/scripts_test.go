@@ -21,7 +21,7 @@ func TestFencedWrite(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, fleet.Options{}, "shaolin")
 	h := f.hosts["shaolin"]
-	path := f.directory(t, "shaolin")
+	path := f.directory("shaolin")
 	delta := f.survey(t)
 	h.claim(t, "bob")
 	report, err := f.executor().Apply(t.Context(), delta)
