@@ -126,7 +126,13 @@ func (p Protection) Unannounced(now fact.Placement, node string, batch []string,
 		m.Rest = Stop
 	}
 	effects, _ := Forecast(now, [][]Maintenance{{m}}, Options{Accepted: p.accepted})
-	return Distinct(slices.DeleteFunc(effects, func(e Effect) bool { return !e.Outage && e.Code != CodeStaysUp || p.MayStop(e.Subject()) }))
+	effects = slices.DeleteFunc(effects, func(e Effect) bool { return !e.Outage && e.Code != CodeStaysUp || p.MayStop(e.Subject()) })
+	// Only the workload's verdict is final, because a new pod is no endpoint until it has an address.
+	down := map[string]bool{}
+	for _, e := range effects {
+		down[e.Subject()] = true
+	}
+	return Distinct(slices.DeleteFunc(effects, func(e Effect) bool { return !down[e.Workload] }))
 }
 
 // Accepts reports whether the user accepts the outage of a subject, or all its pods end by themselves.

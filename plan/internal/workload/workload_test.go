@@ -222,3 +222,15 @@ func TestSlowPods(t *testing.T) {
 		t.Errorf("a false alarm: %s", got)
 	}
 }
+
+func TestUnannouncedWaitsForAPodWithoutAnAddress(t *testing.T) {
+	p := fact.Placement{Nodes: []fact.PlacementNode{newNode("a", ""), newNode("b", "")},
+		Pods: replicas("w", func(p *fact.PlacedPod) { p.Services = []*fact.Service{{Name: "s"}} }, "a")}
+	if got := (Protection{}).Unannounced(p, "a", nil, true); len(got) != 1 || got[0].Service != "s" {
+		t.Errorf("with one pod: %+v", got)
+	}
+	p.Pods = append(p.Pods, replicas("w", func(p *fact.PlacedPod) { p.Ready = false }, "b")...)
+	if got := (Protection{}).Unannounced(p, "a", nil, true); len(got) > 0 {
+		t.Errorf("with a starting pod: %+v", got)
+	}
+}

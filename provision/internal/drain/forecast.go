@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/internal/step"
 	"github.com/kinstall/kinstall/provision/internal/survey"
@@ -41,7 +40,7 @@ func (f *forecast) check(ctx context.Context, c *cluster.Client, holding []strin
 	outages := f.Protection().Unannounced(placement, f.node, f.batch(), f.drain)
 	var summaries, subjects []string
 	for _, w := range local {
-		if !slices.Contains(holding, w.String()) && !slices.ContainsFunc(outages, func(e plan.WorkloadEffect) bool { return e.Workload == w.String() }) {
+		if !slices.Contains(holding, w.String()) {
 			continue
 		}
 		pods := 0
@@ -52,9 +51,7 @@ func (f *forecast) check(ctx context.Context, c *cluster.Client, holding []strin
 		}
 		f.replicas[w.String()] = w.desired(ctx, c)
 		for _, e := range outages { // with another number of pods, the workload's controller is still at work
-			// A Service that the plan knows may get a pod from another workload.
-			holds := slices.Contains(holding, e.Workload) || slices.Contains(holding, e.Subject()) && !f.Protection().WasReady(e.Subject())
-			if holds && e.Workload == w.String() && pods == f.replicas[w.String()] {
+			if e.Workload == w.String() && pods == f.replicas[w.String()] {
 				summaries, subjects = append(summaries, e.Summary), append(subjects, e.Subject())
 			}
 		}
