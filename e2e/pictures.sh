@@ -17,14 +17,14 @@ screenshot() {
 cd "$work"
 cp "$top/inventories/lab.hcl" inventory.hcl
 lab up -components inventory.hcl
-terminal new-session -d -x 110 -y 90 'echo "$ kinstall apply -yes inventory.hcl"
+terminal new-session -d -x 114 -y 90 'echo "$ kinstall apply -yes inventory.hcl"
 lab exec -- kinstall apply -yes inventory.hcl && touch applied; tmux wait-for -S ended; cat'
 terminal wait-for ended
 screen=$(terminal capture-pane -e -p -S -)
 printf '%s\n' "$screen" | aha --black >apply.html
 [ -e applied ] || { printf '%s\n' "$screen"; exit 1; }
-screenshot apply 900 $(($(printf '%s\n' "$screen" | wc -l) * 15 + 120))
+screenshot apply 920 $(($(printf '%s\n' "$screen" | wc -l) * 15 + 120))
 
 printf 'api_server {\n  args = { event-ttl = "2h" }\n}\n' >>inventory.hcl
 lab exec -- kinstall plan -format html inventory.hcl >plan.html
-screenshot plan 1280 900
+screenshot plan 1280 750
