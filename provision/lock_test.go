@@ -217,7 +217,7 @@ func TestNotLockedIsNotWritten(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang")
-			good, bad := f.directory("shaolin"), f.directory(t, "wudang")
+			good, bad := f.directory("shaolin"), f.directory("wudang")
 			c.break_(t, f.hosts["wudang"])
 			free, err := f.Lock(t.Context(), []string{"shaolin", "wudang"}, "apply")
 			if err != nil {

@@ -18,7 +18,7 @@ func TestSkipUnreachable(t *testing.T) {
 	t.Parallel()
 	f := newUnlockedFleet(t, fleet.Options{}, "shaolin", "wudang", "emei", "huashan")
 	f.roles(map[string]string{"shaolin": inventory.RoleMaster, "wudang": inventory.RoleMaster, "emei": inventory.RoleMaster, "huashan": inventory.RoleWorker})
-	made, away := f.directory("shaolin"), f.directory(t, "huashan")
+	made, away := f.directory("shaolin"), f.directory("huashan")
 	waiting := resource.Directory{Path: f.hosts["wudang"].path("/etc/waiting"), Ownership: byRoot(0o755)}
 	f.step("wudang", waiting, f.steps[1].ID())
 	f.hosts["huashan"].Close()
