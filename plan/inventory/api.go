@@ -1,6 +1,7 @@
 package inventory
 
 import (
+	"fmt"
 	"io"
 
 	"github.com/hashicorp/hcl/v2"
@@ -124,6 +125,15 @@ func CompareVersions(a, b string) int { return upstream.CompareVersions(a, b) }
 
 // SupportsEtcd reports whether a supported version of Kubernetes works with a version of etcd.
 func SupportsEtcd(kubernetes, etcd string) bool { return upstream.EtcdFits(etcd, kubernetes) == nil }
+
+// ReadWholeFile is like ReadFile, but refuses a file that is too large.
+func ReadWholeFile(path string) ([]byte, error) {
+	content, err := ReadFile(path)
+	if len(content) > MaxSource {
+		return nil, fmt.Errorf("%s is larger than %d MiB; split it, or install it from a package", path, MaxSource>>20)
+	}
+	return content, err
+}
 
 // MaxSource is the size limit of a file, in bytes. ReadFile returns one more byte of a larger file.
 const MaxSource = schema.MaxSource

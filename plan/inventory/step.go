@@ -101,7 +101,7 @@ func stepBlock() *schema.Block {
 				Doc:     "Packages to install from the hosts' distribution.",
 				Example: `["prometheus-node-exporter"]`},
 			{Name: "files", Kind: schema.PathMap("map of files", schema.HostPath),
-				Doc:     "Maps each path on the hosts to the local file that is copied there.",
+				Doc:     "Maps each path on the hosts to the local file that is copied there. A file can have 16 MiB.",
 				Example: `{ "/etc/default/prometheus-node-exporter" = "steps/exporter" }`},
 			{Name: "mode", Kind: fileMode(), Fallback: `"0644"`,
 				Doc:     "Permissions of the files. Plans don't show the content of files that are not world-readable.",

@@ -196,7 +196,7 @@ func readOperatorFile(ctx context.Context, inv *inventory.Inventory, path string
 			return []byte(chart.Digest + "\n" + chart.ValuesDigest), nil
 		}
 	}
-	content, err := inventory.ReadFile(path)
+	content, err := inventory.ReadWholeFile(path)
 	if err != nil || !addon.IsEncrypted(content) {
 		return content, err
 	}

@@ -64,7 +64,7 @@ const valuesRemedy = "Correct values or values_files; `helm show values CHART` l
 // Kubernetes version. Every error is an *InputError.
 func Load(a *inventory.Addon, path, kubernetes string) (*Chart, error) {
 	return LoadWith(a, path, kubernetes, func(file string) ([]byte, error) {
-		text, err := inventory.ReadFile(file)
+		text, err := inventory.ReadWholeFile(file)
 		if err != nil {
 			return nil, err
 		}
