@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"strings"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 	"sigs.k8s.io/yaml"
 )
 
@@ -30,7 +33,7 @@ func ManifestObjects(content []byte) (objects []manifestObject, problems []FileP
 			problems = append(problems, p)
 		}
 	}
-	for line := range bytes.Lines(content) {
+	for line := range bytes.Lines(withPlainLines(content)) {
 		if bytes.HasPrefix(line, []byte("---")) {
 			end()
 			document, begin = bytes.Repeat([]byte("\n"), number), 0 // leading blank lines make the parser's line numbers match the file
@@ -46,6 +49,17 @@ func ManifestObjects(content []byte) (objects []manifestObject, problems []FileP
 		problems = []FileProblem{{Text: "it contains no object"}}
 	}
 	return objects, problems
+}
+
+var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\u0085", "\n", "\u2028---", "\n---", "\u2029---", "\n---")
+
+// withPlainLines converts the encodings and line ends that the YAML parser accepts. It would otherwise
+// get several documents at once, and ignore all but the first.
+func withPlainLines(content []byte) []byte {
+	if decoded, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), content); err == nil {
+		content = decoded
+	}
+	return []byte(lineEnds.Replace(string(content)))
 }
 
 // objectsOf returns the objects in a YAML document: a single object, or the items of a list. An
