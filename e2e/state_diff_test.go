@@ -39,8 +39,18 @@ func TestStateDiff(t *testing.T) {
 				lines = append(lines, fmt.Sprint(c.Host, " ", c.ID, " ", c.Action))
 			}
 		}
+		for _, l := range doc.Intents {
+			if l.Kind != "setting" && !strings.Contains(l.Text, "outage") && doc.Applicable { // the hosts record only some old values
+				lines = append(lines, l.Text)
+			}
+		}
+		for _, c := range doc.Changes {
+			if strings.Contains(c.Name, "/coredns-") && c.Text != nil {
+				lines = append(lines, c.Text.Before, c.Text.After)
+			}
+		}
 		for _, risk := range doc.Risks {
-			if risk.Destructive || risk.Kind == "restarts" {
+			if risk.Destructive || risk.Kind == "restarts" || risk.Kind == "trust" {
 				lines = append(lines, fmt.Sprint(risk.Code, risk.Hosts))
 			}
 		}
@@ -60,6 +70,8 @@ func TestStateDiff(t *testing.T) {
 		"a certificate name": edit(`/^cluster /a cert_sans = ["api.example.com"]`),
 		"the service range":  edit(`/^cluster /a service_cidr = "10.200.0.0/16"`),
 		"DNS servers":        edit(`s/upstreams = \[]/upstreams = ["10.88.0.1"]/`),
+		"a DNS plugin":       edit(`/upstreams = /a plugins = "log"`),
+		"an administrator":   add(`authorization { administrators = ["anna"] }`),
 		"a label":            edit(`/^host "worker"/a labels = { zone = "a" }`),
 		"an upgrade":         edit("s/" + strings.Join(currentVersion(), "/") + "/"),
 		"a new worker":       edit(`s/huashan = "21"/&` + lastWorker + "/"),

@@ -10,6 +10,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/addon"
 	"github.com/kinstall/kinstall/plan/internal/apply"
 	"github.com/kinstall/kinstall/plan/internal/etcd"
+	"github.com/kinstall/kinstall/plan/internal/intent"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/reverted"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -46,7 +47,8 @@ type Delta struct {
 	// Workloads lists the effects of maintenance on the user's workloads and Services, the worst first.
 	Workloads []WorkloadEffect
 
-	details apply.Delta // the planner's result; the fields above replace their counterparts in it
+	edits   []intent.Edit // set by DiffFrom
+	details apply.Delta   // the planner's result; the fields above replace their counterparts in it
 }
 
 func (p *Plan) delta(d *apply.Delta) *Delta {
@@ -70,6 +72,15 @@ func (d *Delta) current() *apply.Delta {
 
 // Summary counts the delta's changes.
 func (d *Delta) Summary() Summary { return d.current().Summary() }
+
+// Meaning returns the delta's summary, the edited settings and the changes of trust.
+func (d *Delta) Meaning() intent.Summary {
+	c, edits := d.current(), d.edits
+	if edits == nil && d.Summary().Changes() > 0 {
+		edits = intent.SinceApply(c)
+	}
+	return intent.Summarize(c, edits)
+}
 
 // Hosts returns the names of the delta's hosts. The plan's hosts come first, in inventory order.
 // They are followed by the reachable hosts that are being removed.

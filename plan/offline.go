@@ -1,13 +1,17 @@
 package plan
 
 import (
+	"cmp"
+	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/expected"
+	"github.com/kinstall/kinstall/plan/internal/intent"
 	"github.com/kinstall/kinstall/plan/inventory"
 )
 
@@ -32,6 +36,30 @@ func Unread(identity []byte) []byte { return component.Unread(identity) }
 type Revision struct {
 	*Plan
 	Charts map[string]OfflineChart
+	// Settings is the result of inventory.Settings, and Files has their files by absolute path.
+	Settings map[string]inventory.Setting
+	Files    map[string]OfflineFile
+}
+
+// OfflineFile is a local file that a setting names.
+type OfflineFile = intent.File
+
+// edits returns the settings that differ from an earlier revision. An add-on's objects count as a setting,
+// because they cause no step after a handover.
+func (r Revision) edits(old Revision) []intent.Edit {
+	edits := intent.Compare(intent.Side{Settings: old.Settings, Files: old.Files}, intent.Side{Settings: r.Settings, Files: r.Files})
+	for _, a := range r.Inventory.Addons {
+		block := fmt.Sprintf("addon %q", a.Name)
+		objects := func(r Revision) [4]string {
+			chart := r.Charts[cmp.Or(a.Namespace, "default")+"/"+a.Name]
+			return [4]string{r.inputs.Fingerprints[block+".objects"], r.inputs.Fingerprints[block+".secrets"], chart.Digest, chart.Values}
+		}
+		if a.InstallOnce && old.Settings[block].Block && objects(old) != objects(r) {
+			edits = append(edits, intent.Edit{Setting: block + ".objects", Before: inventory.Present, After: inventory.Present})
+		}
+	}
+	slices.SortStableFunc(edits, func(a, b intent.Edit) int { return strings.Compare(a.Setting, b.Setting) })
+	return edits
 }
 
 // DiffFrom compares the revision with a healthy cluster that matches an earlier one. The result
@@ -42,7 +70,9 @@ func (r Revision) DiffFrom(old Revision, keys *OfflineKeys) (*Delta, error) {
 		return nil, err
 	}
 	cluster.Record(old.Diff(old.observe(cluster)).Items)
-	return r.diffWith(cluster), nil
+	d := r.diffWith(cluster)
+	d.edits = r.edits(old)
+	return d, nil
 }
 
 // Installation compares the revision with empty machines. The result must not be applied.

@@ -49,6 +49,7 @@ func TestAddonsWithAPIServer(t *testing.T) {
 		{"the plan names the volumes that Kubernetes deletes", deletedVolumes},
 		{"the plan names a Secret that a hook replaces", replacedByHook},
 		{"add-ons are removed in reverse order, after their finalizers", removalOrder},
+		{"hooks, hashed names and random values hide no change", reviewedUpgrade},
 		{"null deletes a default value", nullValue},
 		{"a refused pod ends the wait", refusedPod},
 		{"a slow CRD is awaited until the timeout", slowCRD},
@@ -61,6 +62,7 @@ func TestAddonsWithAPIServer(t *testing.T) {
 func TestAddonsWithHelm(t *testing.T) {
 	needHelm(t)
 	runAddonCases(t, []addonCase{
+		{"an upgrade is rendered offline as by Helm", offlineUpgrade},
 		{"an add-on is installed once", installOnce},
 		{"a release that someone else upgraded is contested", contestedRelease},
 		{"a running Helm operation is left alone", runningHelm},

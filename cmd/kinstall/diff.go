@@ -10,7 +10,6 @@ import (
 
 	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/cmd/internal/review"
-	"github.com/kinstall/kinstall/plan/render"
 )
 
 func (a *app) diffCommand() *cli.Command {
@@ -36,7 +35,7 @@ See docs/guides/reviews.md.`,
   kinstall diff ../main/inventory.hcl inventory.hcl -format markdown`,
 		Flags: joined([]cli.Flag{
 			&cli.BoolFlag{Name: "download", Usage: "download the charts and manifests that the inventories name, without logging in"},
-			&cli.BoolFlag{Name: "detailed-exitcode", Usage: "exit with code 2 if there are changes"},
+			&cli.BoolFlag{Name: "detailed-exitcode", Usage: "exit with code 2 if there are changes to apply"},
 			formatFlag(),
 			&cli.BoolFlag{Name: "json", Usage: "same as -format json (docs/reference/plan-json.md)"},
 		}, outputFlags(), without(inventoryFlags(), "bundle")),
@@ -61,15 +60,16 @@ func (a *app) diff(c *cli.Context) error {
 		Old: old, New: changed, Vars: vars, VarFiles: c.StringSlice("var-file"), Download: c.Bool("download"), Now: a.Now(),
 	})
 	if err != nil {
-		return err
+		return a.commentOn(c, err)
 	}
-	if err := a.diagnoseFor(c, result.Sources, result.Diags); err != nil {
-		return err
+	if result.Diags.HasErrors() || !format.Pages { // the text has the warnings
+		if err := a.diagnoseFor(c, result.Sources, result.Diags); err != nil {
+			return err
+		}
 	}
-	doc := render.NewDocument(result.Delta)
-	doc.Offline = result.Offline
+	doc := result.Document()
 	err = cmp.Or(a.printPlan(c, format, doc), result.Incomplete, planExit(c, result.Delta))
-	if err == nil && c.Bool("detailed-exitcode") && len(doc.Offline.ChangedSecrets) > 0 {
+	if err == nil && c.Bool("detailed-exitcode") && (len(doc.Offline.ChangedSecrets) > 0 || doc.Offline.OldInvalid) {
 		return exit.Silently(exit.Changes)
 	}
 	return err

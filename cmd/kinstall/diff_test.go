@@ -41,6 +41,28 @@ func TestDiffOfFirstInstallation(t *testing.T) {
 	}
 }
 
+func TestDiffExitCodes(t *testing.T) {
+	th := newTestHarness(t)
+	for name, more := range map[string]string{"valid": "", "invalid": "dns { replica = 3 }\n", "later": "rollout { drain = false }\n"} {
+		write(t, name+".hcl", string(inventory.Starter())+more)
+	}
+	for _, c := range []struct {
+		args string
+		code int
+		want string
+	}{
+		{"valid.hcl invalid.hcl", exit.Failure, "Unknown attribute"},
+		{"valid.hcl missing.hcl", exit.Failure, "does not exist"},
+		{"invalid.hcl valid.hcl", exit.OK, "OLD is invalid"},
+		{"invalid.hcl valid.hcl -detailed-exitcode", exit.Changes, "OLD is invalid"},
+		{"valid.hcl later.hcl -detailed-exitcode", exit.OK, "Nothing to apply now"},
+	} {
+		if code := th.run(strings.Fields("diff -format markdown " + c.args)...); code != c.code || !strings.Contains(th.out.String(), c.want) {
+			t.Errorf("%v: exit code %d:\n%s", c, code, th.out.String())
+		}
+	}
+}
+
 func TestDiffOfExampleInventories(t *testing.T) {
 	dir, err := filepath.Abs("../../inventories")
 	if err != nil {

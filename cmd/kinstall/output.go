@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -37,9 +38,14 @@ func (a *app) diagnose(c *cli.Context, files map[string]*hcl.File, diags hcl.Dia
 
 // diagnoseFor prints diagnostics in the format that the flags select. With -json, it prints errors
 // to standard output, in the format of `kinstall validate -json`. In all other cases it calls
-// diagnose.
+// diagnose. With -format markdown, the errors are also the comment.
 func (a *app) diagnoseFor(c *cli.Context, files map[string]*hcl.File, diags hcl.Diagnostics) error {
-	if !c.Bool("json") || !diags.HasErrors() {
+	if c.String("format") == "markdown" && diags.HasErrors() {
+		if err := render.MarkdownErrors(a.Out, inventory.JSONDiagnostics(diags)); err != nil {
+			return err
+		}
+	}
+	if !c.Bool("json") && c.String("format") != "json" || !diags.HasErrors() {
 		return a.diagnose(c, files, diags)
 	}
 	var err error
@@ -58,6 +64,15 @@ func (a *app) diagnoseFor(c *cli.Context, files map[string]*hcl.File, diags hcl.
 type diagnosticsEvent struct {
 	Type        string                     `json:"type"` // "diagnostics"
 	Diagnostics []inventory.JSONDiagnostic `json:"diagnostics"`
+}
+
+// commentOn returns its error. With -format markdown, it first prints the error as the comment.
+func (a *app) commentOn(c *cli.Context, err error) error {
+	if ended, ok := errors.AsType[*exit.Error](err); c.String("format") != "markdown" || ok && ended.Err == nil {
+		return err
+	}
+	failure := hcl.Diagnostics{{Severity: hcl.DiagError, Summary: "Error", Detail: err.Error(), Extra: &inventory.Advice{Hint: exit.HintOf(err)}}}
+	return cmp.Or(render.MarkdownErrors(a.Out, inventory.JSONDiagnostics(failure)), err)
 }
 
 // formatOf returns the output format that -format or -json selects.

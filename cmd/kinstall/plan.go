@@ -8,6 +8,7 @@ import (
 
 	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/render"
 )
 
@@ -55,7 +56,7 @@ func (a *app) plan(c *cli.Context) error {
 	}
 	s, err := a.survey(c, r, "")
 	if err != nil {
-		return err
+		return a.commentOn(c, err)
 	}
 	s.close() // disconnect first, so that a signal during printing exits immediately
 	if out != "" {
@@ -63,7 +64,11 @@ func (a *app) plan(c *cli.Context) error {
 			return err
 		}
 	}
-	err = a.printPlan(c, format, render.NewDocument(s.Delta))
+	doc := render.NewDocument(s.Delta)
+	if !format.Pages {
+		doc.Warnings = inventory.JSONDiagnostics(s.warnings)
+	}
+	err = a.printPlan(c, format, doc)
 	if err == nil && out != "" {
 		a.printNotice(fmt.Sprintf("Saved as %s. To view it: kinstall show %s; to apply it: kinstall apply %s", out, out, out))
 	}

@@ -86,6 +86,7 @@ type survey struct {
 	brief      bool                // if true, print only a summary of the plan and the progress; see isBrief
 	sources    []saved.Source      // the inputs of the plan
 	unread     []string            // the inputs of a partial request that have placeholders
+	warnings   hcl.Diagnostics     // printed already, on standard error
 	close      func()              // releases the locks and closes the connections
 	passphrase pipeline.Passphrase // the passphrase of the CA keys; prompts at most once
 }
@@ -107,7 +108,7 @@ func (a *app) survey(c *cli.Context, r request, description string) (*survey, er
 		return nil, err
 	}
 	hosts, leave := a.connect(c, compiled, become, r.snapshots)
-	s := &survey{Survey: pipeline.Survey{Fleet: hosts}, passphrase: secret, sources: slices.Concat(l.Sources, compiled.Sources), unread: slices.Concat(l.Unread, compiled.Unread), close: leave}
+	s := &survey{Survey: pipeline.Survey{Fleet: hosts}, passphrase: secret, sources: slices.Concat(l.Sources, compiled.Sources), unread: slices.Concat(l.Unread, compiled.Unread), warnings: l.Diags, close: leave}
 	if err := a.observe(c, r, l, p, s, description); err != nil {
 		s.close()
 		return nil, err
@@ -144,7 +145,7 @@ func (a *app) compile(c *cli.Context, r request, l *pipeline.Loaded, secret pipe
 	compiled, diags, err := r.compile(l.Inventory, l.Lock, secret)
 	done()
 	if err == nil {
-		err = a.diagnoseFor(c, nil, diags)
+		l.Diags, err = append(l.Diags, diags...), a.diagnoseFor(c, nil, diags)
 	}
 	if err != nil {
 		return nil, nil, err

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/cmd/internal/pipeline"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/saved"
 	"github.com/kinstall/kinstall/provision/localfile"
@@ -72,7 +73,7 @@ func (a *app) savePlan(path string, r request, s *survey) error {
 	if err != nil {
 		return err
 	}
-	p.Scripts = scriptsOf(s.Delta, "")
+	p.Scripts, p.Document.Warnings = scriptsOf(s.Delta, ""), inventory.JSONDiagnostics(s.warnings)
 	content, err := p.Encode()
 	if err != nil {
 		return err

@@ -87,7 +87,10 @@ type Release struct {
 	// HookObjects lists the objects of all hooks. Removed lists the objects that the Helm action
 	// removes from the release. The Set also has a LiveObject answer for each removed object.
 	HookObjects, Removed []string
-	Moved                bool // true if some objects of this release now belong to another release
+	// HooksBefore and HooksAfter are the hooks of the action's events in the installed and in the new
+	// revision, as YAML without secrets.
+	HooksBefore, HooksAfter string
+	Moved                   bool // true if some objects of this release now belong to another release
 	// Replaced maps the UID of each existing object that a hook deletes and recreates to the
 	// object's name in messages. It lists only objects that lose data.
 	Replaced map[string]string
@@ -112,6 +115,7 @@ type LiveObject struct {
 	Keep               bool   // it has the annotation helm.sh/resource-policy: keep
 	GitOps, Finalizers string // as in Object
 	Expires            string `json:",omitempty"` // the value of resource.ExpiresAnnotation
+	YAML               string `json:",omitempty"` // without secrets, for the comparison with a successor
 }
 
 // Dependents is the part of the cluster's ownership graph that leads to data. Kubernetes deletes an

@@ -168,13 +168,19 @@ func (f fingerprinter) differences(b *schema.Block, target any) map[string]strin
 	return own.all
 }
 
-// flatten walks nested maps, and calls the given function with the dotted path of each value that
-// is not a map. A list counts as one value.
+// flatten is like leaves, but skips null and empty maps.
 func flatten(path string, v cty.Value, leaf func(string, cty.Value)) {
-	if v.IsNull() {
-		return
-	}
-	if !v.Type().IsObjectType() {
+	leaves(path, v, func(path string, v cty.Value) {
+		if !v.IsNull() && !v.Type().IsObjectType() {
+			leaf(path, v)
+		}
+	})
+}
+
+// leaves walks nested maps, and calls a function with the dotted path of each value that has no
+// keys. A list counts as one value.
+func leaves(path string, v cty.Value, leaf func(string, cty.Value)) {
+	if v.IsNull() || !v.Type().IsObjectType() || isEmpty(v) {
 		leaf(path, v)
 		return
 	}
@@ -182,7 +188,7 @@ func flatten(path string, v cty.Value, leaf func(string, cty.Value)) {
 		if !hclsyntax.ValidIdentifier(key) {
 			key = strconv.Quote(key)
 		}
-		flatten(path+"."+key, inner, leaf)
+		leaves(path+"."+key, inner, leaf)
 	}
 }
 

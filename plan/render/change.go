@@ -95,6 +95,8 @@ func (t *text) entry(e entry) {
 		inline = notShown
 	case change.Sensitive:
 		body = append(body, span{dim, spaces(bodyIndent) + notShown})
+	case change.ID.Kind() == resource.KindCommand: // a script is never cut
+		body = append(body, diffLines(change.Text)...)
 	default:
 		body = append(body, t.cut(append(binaryLines(change.Binary), diffLines(change.Text)...))...)
 		body = append(body, t.logLines(change.Change)...)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/internal/intent"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -14,7 +15,7 @@ import (
 // FormatVersion is the version of the JSON document, as MAJOR.MINOR. MINOR increases when something
 // is added, MAJOR when something is changed or removed. Readers should accept any document with a
 // known MAJOR, and ignore unknown attributes.
-const FormatVersion = "1.10"
+const FormatVersion = "1.11"
 
 // Document is a plan without secrets or raw observations. It can be written as JSON and read back,
 // and all other formats are rendered from it. docs/reference/plan-json.md describes it for users.
@@ -35,6 +36,12 @@ type Document struct {
 	Rollouts      []Rollout         `json:"rollouts"`          // the rolling updates of running services; empty on a first installation
 	Problems      []plan.Problem    `json:"problems"`
 	Addresses     []plan.AddressRow `json:"addresses"`
+	// Intents is the summary: what happens to hosts, versions, add-ons, settings and workloads.
+	Intents []intent.Line `json:"intents,omitempty"`
+	// Settings lists the edited settings of the inventory.
+	Settings []intent.Edit `json:"settings,omitempty"`
+	// Warnings lists the warnings about the inventory and its files.
+	Warnings []inventory.JSONDiagnostic `json:"warnings,omitempty"`
 	// Health lists defects of the running cluster, and checks that could not run.
 	// They don't block an apply.
 	Health []plan.HealthFinding `json:"health,omitempty"`
@@ -180,6 +187,7 @@ func NewDocument(d *plan.Delta) Document {
 	}
 	doc.addHistory(d.History())
 	changed := doc.addChanges(d)
+	doc.addMeaning(d.Meaning())
 	for _, name := range d.Hosts() {
 		host := hostOf(d, name)
 		if changed[name] {

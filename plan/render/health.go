@@ -45,6 +45,8 @@ func noChanges(doc Document) string {
 		return "Nothing to apply, but some checks could not run: the result is unknown."
 	case doc.Offline != nil && len(doc.Offline.ChangedSecrets)+len(doc.Offline.ChangedAddons) > 0:
 		return "The effect of the changes is unknown."
+	case len(doc.Settings) > 0:
+		return "Nothing to apply now, but settings change."
 	}
 	return "No changes."
 }

@@ -10,6 +10,7 @@ type Offline struct {
 	Unknown        []string `json:"unknown"`                   // what the comparison can't know, as sentences
 	ChangedSecrets []string `json:"changed_secrets,omitempty"` // the encrypted files that differ
 	ChangedAddons  []string `json:"changed_addons,omitempty"`  // the add-ons that differ, and were not downloaded
+	OldInvalid     bool     `json:"old_invalid,omitempty"`     // nothing was compared, because the old inventory has errors
 
 	emptyHosts bool
 }
@@ -19,8 +20,7 @@ const offlineTitle = "compared without the cluster, so this can't be applied"
 // NewOffline describes a comparison.
 func NewOffline(changedSecrets, changedAddons []string) *Offline {
 	o := &Offline{ChangedSecrets: changedSecrets, ChangedAddons: changedAddons, Unknown: []string{
-		"Not known: drift, health, workloads, the content of secrets, Helm's lookup, and what the API server would refuse.",
-		"It assumes healthy Debian hosts that match the old inventory. A digest that begins with zeros is unknown.",
+		"It assumes healthy Debian hosts. Not known: drift, workloads, secrets, Helm's lookup, and what the API server would refuse.",
 	}}
 	o.Add("Add-ons change, but were not downloaded, so their objects are not shown", changedAddons)
 	o.Add("Secret files changed, and may have more effects than shown", changedSecrets)
@@ -31,7 +31,7 @@ func NewOffline(changedSecrets, changedAddons []string) *Offline {
 // installation. Text then prints an overview.
 func (o *Offline) AssumeEmptyHosts(file string) {
 	o.emptyHosts = true
-	o.Unknown = slices.Replace(o.Unknown, 0, 2, "This is the first installation of "+file+", on empty Debian hosts.",
+	o.Unknown = slices.Replace(o.Unknown, 0, 1, "This is the first installation of "+file+", on empty Debian hosts.",
 		"Not known: the results of the preflight checks, secrets, and the digests of downloads.")
 }
 

@@ -19,7 +19,7 @@ const shownPlaces = 16
 // Risk is a possible harmful effect of the plan.
 type Risk struct {
 	// Kind classifies the risk. A destructive change is data-loss, decryption, host-removal,
-	// credential-invalidation, api-outage or disruption. Any other risk is upgrade, quorum, host,
+	// credential-invalidation, api-outage or disruption. Any other risk is trust, upgrade, quorum, host,
 	// restarts, deletes, connection or history.
 	Kind string `json:"kind"`
 	// Code names the risk more exactly, as in plan.Problem. It equals Kind if Kind has only one type

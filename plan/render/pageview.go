@@ -16,6 +16,8 @@ import (
 type page struct {
 	Title   string       `json:"title"`
 	Summary string       `json:"summary"`
+	Intents []string     `json:"-"`
+	Texts   []pageEdit   `json:"-"`
 	Version string       `json:"version"`
 	Verdict pageVerdict  `json:"verdict"`
 	Notices []pageNotice `json:"notices"`
@@ -27,6 +29,12 @@ type page struct {
 	Lanes   []pageLane   `json:"lanes"`
 	Moments int          `json:"moments"`
 	Cluster pageCluster  `json:"cluster"`
+}
+
+// pageEdit is the diff of an edited script or file. Each line has its class and its text.
+type pageEdit struct {
+	Title string
+	Lines [][2]string
 }
 
 // pageVerdict states whether the plan can be applied.
@@ -90,6 +98,7 @@ type pageChange struct {
 	After         []int        `json:"w,omitempty"`
 	Moment        int          `json:"m"`
 	Turn          bool         `json:"t,omitempty"` // part of a rolling update
+	Restarts      bool         `json:"s,omitempty"` // a changed manifest also counts as a restart
 	Network       bool         `json:"c,omitempty"` // true if the resource carries pod traffic between hosts
 }
 
@@ -161,12 +170,26 @@ func pageOf(doc *Document) page {
 		m.Title += ": " + Clean(u.Title)
 	}
 	m.Summary, m.Version, m.Verdict = Clean(SummaryLine(*doc)), Clean(doc.Cluster.Version), verdictOf(doc)
+	m.summary()
 	m.addPlaces()
 	m.addChanges()
 	m.notices()
 	m.risks()
 	m.cluster()
 	return m.page
+}
+
+func (m *pageMaker) summary() {
+	for _, l := range m.doc.Intents {
+		m.Intents = append(m.Intents, Clean(l.Text))
+	}
+	for _, e := range m.doc.editedTexts() {
+		edit := pageEdit{Title: Clean(e.title)}
+		for _, l := range diffLines(e.text) {
+			edit.Lines = append(edit.Lines, [2]string{map[style]string{red: "gone", green: "come"}[l.style], strings.TrimPrefix(l.text, spaces(bodyIndent-2))})
+		}
+		m.Texts = append(m.Texts, edit)
+	}
 }
 
 func verdictOf(doc *Document) pageVerdict {
@@ -176,7 +199,7 @@ func verdictOf(doc *Document) pageVerdict {
 	case doc.blocked():
 		return pageVerdict{false, "Can't be applied: " + english.Count(doc.Summary.Unreachable, "host") + " unreachable"}
 	case doc.Offline != nil:
-		return pageVerdict{!doc.destructive(), "Compared without the cluster"}
+		return pageVerdict{!doc.destructive() && !doc.Offline.OldInvalid, "Compared without the cluster"}
 	case doc.Summary.Changes() == 0:
 		return pageVerdict{true, "Nothing to do"}
 	case doc.destructive():
@@ -282,7 +305,7 @@ func (m *pageMaker) change(e entry) pageChange {
 	c := pageChange{Place: m.place(e.Host), Kind: Clean(e.Kind), Name: Clean(e.Name), Action: Clean(string(e.Action)), RevertsItself: e.RevertsItself,
 		Notes: cleaned(e.Brief), Log: cleaned(e.Log), Hint: Clean(e.Hint), Reasons: m.reasons(e), Diff: -1}
 	d, _ := resource.Describe(resource.Kind(e.Kind))
-	c.Network = d.CarriesPods
+	c.Network, c.Restarts = d.CarriesPods, e.restartsPod()
 	if e.gate != nil {
 		c.Notes = []string{Clean(e.gate.Text)}
 	}
@@ -379,6 +402,11 @@ func (m *pageMaker) notices() {
 	}
 	add("Problems: fix these before you apply", true, problems)
 	add(outdatedTitle, false, undone)
+	warnings := remarksOf(m.doc.Warnings, "warning")
+	for i, r := range warnings {
+		warnings[i] = pageRemark{Clean(r.Where), cleanLines(r.Text), cleanLines(r.Hint)}
+	}
+	add("Warnings", false, warnings)
 	if m.doc.blocked() || m.doc.Cluster.Error != "" {
 		add("Unreachable", true, away)
 	} else {

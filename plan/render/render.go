@@ -38,9 +38,9 @@ type Options struct {
 	Brief bool
 }
 
-// Text prints a plan. It starts with problems, risks, the order of rolling updates and a table of
+// Text prints a plan. It starts with the summary, problems, risks, the order of rolling updates and a table of
 // change counts. The sections with changes follow: the local machine, each host in inventory order,
-// and the cluster API. The summary comes last.
+// and the cluster API. The totals come last.
 //
 // Unless Verbose is set, the output is shortened. A new resource takes one line, hosts with
 // the same changes share a section, and long diffs are truncated.
@@ -48,20 +48,22 @@ func Text(w io.Writer, doc Document, o Options) error {
 	t := &text{options: o, doc: &doc, first: map[string]string{}}
 	sections := doc.sharedSections(o.Verbose)
 	t.column = t.reasonColumn(sections)
+	t.summary()
 	t.offline()
 	risksFirst := doc.destructive() && len(doc.Problems) == 0
 	if risksFirst {
 		t.risks()
 	}
 	t.history()
-	t.upgrade()
 	t.problems()
 	t.unreachable()
 	if !risksFirst {
 		t.risks()
 	}
+	t.warnings()
 	t.workloads()
 	t.health()
+	t.editedTexts()
 	t.rollouts()
 	preview := doc.Offline != nil && doc.Offline.emptyHosts && !o.Verbose
 	if !preview {
@@ -107,6 +109,9 @@ func (t *text) phaseList() {
 // SummaryLine is the last line of a printed plan, without a newline.
 func SummaryLine(doc Document) string {
 	s := doc.Summary
+	if doc.Offline != nil && doc.Offline.OldInvalid {
+		return "The old inventory is invalid, so the changes are unknown. The new inventory is valid."
+	}
 	if s.Changes() == 0 && len(doc.Problems) == 0 {
 		verb := "are"
 		if s.HostsUnchanged == 1 {
@@ -264,6 +269,10 @@ func (t *text) section(s section) {
 	if s.host == plan.Cluster && t.doc.Cluster.Error != "" {
 		t.message(apiUnknown + t.doc.Cluster.Error)
 		t.hint(t.doc.Cluster.Hint)
+	}
+	if rest, routine := t.doc.withoutInstalled(s.entries); routine != "" && !t.options.Verbose {
+		s.entries = rest
+		t.hanging(green, "  + ", spaces(bodyIndent), routine)
 	}
 	entries, more, host := t.repeated(s)
 	for _, e := range t.withoutCommonReason(t.withoutRoutine(entries)) {

@@ -172,17 +172,6 @@ func upgradeOf(d *plan.Delta) *Upgrade {
 	return &Upgrade{Title: u.Title(), Software: u.Software, Phases: append([]plan.Phase{}, d.Phases()...), Risks: append([]string{}, u.Risks...), Undo: u.Undo}
 }
 
-// upgrade prints the title of an upgrade, if the plan is one.
-func (t *text) upgrade() {
-	if u := t.doc.Upgrade; u != nil {
-		t.line(span{bold, "# " + Clean(u.Title)})
-		if u.Undo != nil {
-			t.hanging(plain, "  ", "  ", u.Undo.Text)
-		}
-		t.line()
-	}
-}
-
 // phases prints the phases of an upgrade, in order.
 func (t *text) phases() {
 	u := t.doc.Upgrade

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kinstall/kinstall/internal/english"
+	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
@@ -21,6 +22,26 @@ func (t *text) withoutRoutine(entries []entry) []entry {
 var installedKinds = []resource.Kind{
 	resource.KindUnit, resource.KindStaticPod, resource.KindFile, resource.KindBlock, resource.KindAuthorityFile, resource.KindCertificate,
 	resource.KindRotatedCertificate, resource.KindArtifact, resource.KindImage, resource.KindFirewallRule, resource.KindRoute, resource.KindStaticRoutes, resource.KindLink,
+}
+
+// withoutInstalled sums up what every host gets when it joins a cluster, and returns the other entries.
+func (doc *Document) withoutInstalled(entries []entry) (rest []entry, routine string) {
+	if len(entries) == 0 || !doc.host(entries[0].Host).New || doc.FirstInstallation() || doc.hasSettings() {
+		return entries, ""
+	}
+	var services []string
+	rest = slices.DeleteFunc(slices.Clone(entries), func(e entry) bool {
+		routine := e.Block != model.BlockStep && !e.RevertsItself && (&text{}).folds(e.Change)
+		if routine && (e.ID.Kind() == resource.KindUnit || e.ID.Kind() == resource.KindStaticPod) {
+			services = append(services, e.Name)
+		}
+		return routine
+	})
+	others := len(entries) - len(rest) - len(services)
+	if others < worthFolding {
+		return entries, ""
+	}
+	return rest, strings.Join(append(services, fmt.Sprintf("%d new packages, files, images and settings (-verbose lists them)", others)), ", ")
 }
 
 // withoutUninstalled counts what a host loses when it is removed or reset, and returns the other entries.

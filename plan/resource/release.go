@@ -61,6 +61,9 @@ func (r Release) Diff(facts fact.Set) (Change, error) {
 		change.Fields = append(change.Fields, Field{Name: "values", Sensitive: true})
 	}
 	change.Fields = append(change.Fields, HookFields(found.Hooks)...)
+	if found.Action != "" && found.HooksBefore != found.HooksAfter {
+		change.Text = &Text{Name: objectText, Before: found.HooksBefore, After: found.HooksAfter}
+	}
 	switch {
 	case err != nil, found.Preview:
 		change.Action = Deferred

@@ -159,14 +159,14 @@ func Read(ctx context.Context, a *inventory.Addon, manifest, kubernetes string, 
 	case isKustomization(path):
 		content, _, err := kustomize(filesys.MakeFsOnDisk(), path)
 		if err != nil {
-			return nil, refuse(a, source, "`kubectl kustomize DIR` must work without flags.", err)
+			return nil, refuse(a, source, kustomizeHint, err)
 		}
 		return content, nil
 	}
-	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		return nil, refuse(a, source, "List its subfolders individually.", errors.New("the folder has no .yaml, .yml or .json file"))
+	if err := refuseFolder(a, path); err != nil {
+		return nil, err
 	}
-	content, err := inventory.ReadFile(path)
+	content, err := inventory.ReadWholeFile(path)
 	if err != nil {
 		return nil, err
 	}
@@ -174,6 +174,14 @@ func Read(ctx context.Context, a *inventory.Addon, manifest, kubernetes string, 
 		return nil, fmt.Errorf("%s: %w", source, err)
 	}
 	return content, nil
+}
+
+// refuseFolder returns an error for a folder that ExpandFolders has left.
+func refuseFolder(a *inventory.Addon, path string) error {
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
+		return refuse(a, path, "List its subfolders individually.", errors.New("the folder has no .yaml, .yml or .json file"))
+	}
+	return nil
 }
 
 // Decrypt returns the plaintext of a file that is encrypted with SOPS. It returns any other content
@@ -202,7 +210,7 @@ func local(ctx context.Context, source string, fetch Fetch) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	content, err := inventory.ReadFile(path)
+	content, err := inventory.ReadWholeFile(path)
 	if err != nil {
 		return "", err
 	}
@@ -211,6 +219,8 @@ func local(ctx context.Context, source string, fetch Fetch) (string, error) {
 	}
 	return "", errNoChart
 }
+
+const kustomizeHint = "`kubectl kustomize DIR` must work without flags."
 
 func isKustomization(dir string) bool {
 	return slices.ContainsFunc(konfig.RecognizedKustomizationFileNames(), func(name string) bool {

@@ -34,7 +34,7 @@ func ReadUntrusted(ctx context.Context, a *inventory.Addon, source string, from 
 	case err != nil:
 		return nil, err
 	case path != source:
-		content, err := inventory.ReadFile(path)
+		content, err := inventory.ReadWholeFile(path)
 		return Mask(content), err
 	case isKustomization(path):
 		disk := &checkoutDisk{FileSystem: filesys.MakeFsOnDisk(), from: from}
@@ -42,7 +42,13 @@ func ReadUntrusted(ctx context.Context, a *inventory.Addon, source string, from 
 		if disk.refused != nil { // kustomize may report a missing kustomization instead
 			return nil, disk.refused
 		}
-		return content, err
+		if err != nil {
+			return nil, refuse(a, source, kustomizeHint, err)
+		}
+		return content, nil
+	}
+	if err := refuseFolder(a, path); err != nil {
+		return nil, err
 	}
 	return from.ReadFile(path)
 }
@@ -77,5 +83,9 @@ func LoadUntrusted(ctx context.Context, a *inventory.Addon, kubernetes string, f
 	if err != nil {
 		return nil, err
 	}
-	return helm.LoadWith(a, path, kubernetes, from.ReadFile)
+	chart, err := helm.LoadWith(a, path, kubernetes, from.ReadFile)
+	if err != nil {
+		return nil, helm.Diagnostic(a, err)
+	}
+	return chart, nil
 }

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/dynamic"
 
+	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -44,6 +46,19 @@ func identityOf(live *unstructured.Unstructured) fact.LiveObject {
 	}
 	return fact.LiveObject{UID: string(live.GetUID()), ClusterScoped: live.GetNamespace() == "", Keep: live.GetAnnotations()["helm.sh/resource-policy"] == "keep",
 		GitOps: gitOpsTool(live), Finalizers: finalizersOf(live), Expires: live.GetAnnotations()[resource.ExpiresAnnotation]}
+}
+
+// withContent is like identityOf, and also describes the object.
+func withContent(live *unstructured.Unstructured, known redact.Set) fact.LiveObject {
+	found := identityOf(live)
+	if live != nil && live.GetKind() != "CustomResourceDefinition" { // large, and never named by a hash
+		reduced, hide := live.DeepCopy(), redact.Set{}
+		reduce(reduced)
+		maps.Copy(hide, known)
+		hide.AddCredentials(reduced.Object)
+		found.YAML = toYAML(hide.Object(reduced.Object))
+	}
+	return found
 }
 
 // identify returns the API version, kind, namespace and name of an object.

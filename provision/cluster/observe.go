@@ -37,7 +37,7 @@ func (c *Client) Observe(ctx context.Context, queries []fact.Query) (fact.Set, e
 			// An error here can be ignored, because apply checks the object's identity again before
 			// it deletes the object.
 			if _, live, err := c.resolve(ctx, resource.NewID(resource.KindObject, q.Name)); err == nil {
-				set.Put(q.Key(), identityOf(live))
+				set.Put(q.Key(), withContent(live, nil))
 			}
 		case fact.KindDependents:
 			set.Put(q.Key(), c.dependents(ctx))

@@ -129,6 +129,16 @@ func describe(at resource.Object, o helm.Object, hide redact.Set) fact.ReleaseOb
 	}
 }
 
+// stableHooks returns hooks without their generated values. A hook of several events is listed once.
+func stableHooks(hooks []helm.Object) (objects []any) {
+	for i, o := range hooks {
+		if !slices.Contains(hooks[:i], o) {
+			objects = append(objects, o.Stable().Object)
+		}
+	}
+	return objects
+}
+
 // ObserveRelease compares a chart with its installed release and with the live objects. It changes
 // nothing. It returns an error only if the Kubernetes API is unavailable. Other errors are stored
 // in the returned Release.
@@ -147,6 +157,7 @@ func (c *Client) ObserveRelease(ctx context.Context, chart *helm.Chart, apiVersi
 	r := newRelease(chart)
 	r.ReleaseOperation, r.Workloads, r.secrets = p.ReleaseOperation, map[string]fact.Workload{}, p.Credentials
 	if p.Action != "" {
+		r.HooksBefore, r.HooksAfter = p.Credentials.ManifestChange(stableHooks(p.StoredHooks), stableHooks(p.HooksToRun))
 		r.plan = p // keep the large Helm plan only if apply will need it
 		r.Groups = chart.Groups(slices.Concat(p.Objects, p.HookObjects)...)
 	}
@@ -356,7 +367,7 @@ func (c *Client) observeRemoved(ctx context.Context, r *Release, p *helm.Plan) e
 			r.Failed = cmp.Or(r.Failed, fmt.Sprintf("%s %s: %v", o.GetKind(), o.GetName(), err))
 			continue
 		}
-		found := identityOf(live)
+		found := withContent(live, p.Credentials)
 		found.Keep = found.Keep || p.Action == fact.Uninstall && identityOf(o.Unstructured).Keep
 		if live != nil && helm.ReleaseOf(live) != "" && helm.ReleaseOf(live) != r.namespace+"/"+r.name {
 			r.Moved = true

@@ -27,6 +27,7 @@ const (
 type checkout struct {
 	root, resolved string            // the absolute path, with and without links
 	secrets        map[string]string // the digest of each secret file that was read, by name
+	used           map[string]bool   // the names of the files that were looked at
 }
 
 // checkoutOf returns the git work tree that has a file, or else the file's directory.
@@ -35,7 +36,7 @@ func checkoutOf(file string) (*checkout, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &checkout{root: filepath.Dir(file), secrets: map[string]string{}}
+	c := &checkout{root: filepath.Dir(file), secrets: map[string]string{}, used: map[string]bool{}}
 	for dir, search := c.root, true; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if _, err := os.Lstat(filepath.Join(dir, ".git")); err == nil && search {
 			c.root, search = dir, false
@@ -89,6 +90,8 @@ func (c *checkout) resolve(path string) (string, error) {
 	}
 	if info, err := os.Stat(target); err == nil && !info.IsDir() && !info.Mode().IsRegular() {
 		return refuse("but regular files")
+	} else if err == nil && !info.IsDir() {
+		c.used[name] = true
 	}
 	return target, nil
 }
@@ -111,7 +114,7 @@ func (c *checkout) digest(path string) string {
 	return hex.EncodeToString(sum.Sum(nil))
 }
 
-func (c *checkout) read(path string) ([]byte, error) {
+func (c *checkout) content(path string) ([]byte, error) {
 	target, err := c.resolve(path)
 	if err != nil {
 		return nil, err
@@ -120,6 +123,12 @@ func (c *checkout) read(path string) ([]byte, error) {
 	if len(content) > inventory.MaxSource {
 		return nil, &fs.PathError{Op: "open", Path: path, Err: refusal(fmt.Sprintf("larger than %d MiB", inventory.MaxSource>>20))}
 	}
+	return content, err
+}
+
+// read is like content, and notes the files that are encrypted.
+func (c *checkout) read(path string) ([]byte, error) {
+	content, err := c.content(path)
 	if addon.IsEncrypted(content) {
 		c.secrets[c.name(path)] = resource.SHA256(content)
 	}

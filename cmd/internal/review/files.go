@@ -136,7 +136,13 @@ func (s *side) renderChart(ctx context.Context, a *inventory.Addon, fetch addon.
 	if err == nil {
 		rendered := cluster.RenderOffline(chart)
 		if slices.ContainsFunc(a.ValuesFiles, func(file string) bool { return s.secrets[s.name(file)] != "" }) {
+			upgrade := rendered.Upgrade
 			rendered.Invalid = "" // the chart may reject only the placeholders
+			rendered.Upgrade = func() plan.OfflineChart {
+				r := upgrade()
+				r.Invalid = ""
+				return r
+			}
 		}
 		s.charts[name] = rendered
 	}
@@ -158,6 +164,7 @@ func (s *side) renderChart(ctx context.Context, a *inventory.Addon, fetch addon.
 func (s *side) readOther(path string) error {
 	content, err := s.read(path)
 	switch secret := plan.IsSecretFile(s.inv, path); {
+	case err != nil && s.hasFile(path): // too large
 	case err != nil && (secret || filepath.Dir(path) == s.inv.PKI.Dir && errors.Is(err, fs.ErrNotExist)):
 		content, err, s.absent = plan.Unread([]byte(filepath.Base(path))), nil, append(s.absent, path)
 	case secret && addon.IsEncrypted(content):
@@ -170,9 +177,9 @@ func (s *side) readOther(path string) error {
 }
 
 // borrow takes the secret files that only the other side has, because git ignores them.
-func (s *side) borrow(other *side) {
+func (s *side) borrow(other *side, tracked map[string]bool) {
 	for _, path := range s.absent {
-		if content, ok := other.files[filepath.Join(other.root, s.name(path))]; ok {
+		if content, ok := other.files[filepath.Join(other.root, s.name(path))]; ok && !tracked[s.name(path)] {
 			s.files[path] = content
 		}
 	}

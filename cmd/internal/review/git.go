@@ -81,3 +81,13 @@ func extract(ctx context.Context, repository, revision, dir string) error {
 	}
 	return root.MkdirAll(".git", 0o700) // marks the top of the checkout
 }
+
+// trackedFiles returns the files in the index.
+func trackedFiles(ctx context.Context, repository string) map[string]bool {
+	tracked := map[string]bool{}
+	listing, _ := git(ctx, repository, "", "-c", "core.fsmonitor=", "ls-files", "-z") // extract has read the repository
+	for name := range strings.SplitSeq(string(listing), "\x00") {
+		tracked[name] = true
+	}
+	return tracked
+}

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -31,7 +33,8 @@ type Request struct {
 	Download bool
 	Now      time.Time
 
-	extracted bool // Old was a revision
+	extracted bool            // Old was a revision
+	tracked   map[string]bool // the files in git's index, if Old was a revision
 }
 
 // Result is a comparison. If Diags has errors, Delta is nil.
@@ -41,6 +44,9 @@ type Result struct {
 	Incomplete error // why the change of some add-ons is unknown
 	Diags      hcl.Diagnostics
 	Sources    map[string]*hcl.File // for the diagnostics
+
+	oldFailed bool
+	used      map[string]bool // the files that New needs
 }
 
 // Compare returns what an apply of New would do to a healthy cluster that matches Old. Meanwhile, the
@@ -60,7 +66,7 @@ func Compare(ctx context.Context, r Request) (*Result, error) {
 		timeout *= 5
 	}
 	restore := isolate(scratch, r.Download)
-	if err := limited(ctx, timeout, func() error { defer restore(); return result.compare(ctx, r) }); err != nil {
+	if err := limited(ctx, timeout, func() error { defer restore(); return result.compareOrValidate(ctx, r) }); err != nil {
 		return nil, err
 	}
 	result.rename(strings.NewReplacer(filepath.Join(scratch, "old")+"/", revision+":"))
@@ -123,7 +129,7 @@ func (r *Request) locate(ctx context.Context, dir string) error {
 	if err != nil {
 		return fmt.Errorf("can't read the revision %s: %w", revision, err)
 	}
-	r.Old, r.extracted = filepath.Join(dir, name), true
+	r.Old, r.extracted, r.tracked = filepath.Join(dir, name), true, trackedFiles(ctx, c.root)
 	if _, err := os.Lstat(r.Old); err == nil {
 		return nil
 	}
@@ -140,10 +146,45 @@ func (r *Request) locate(ctx context.Context, dir string) error {
 
 // add keeps the errors of both sides, and the warnings of the new one. It reports whether there are errors.
 func (result *Result) add(old, changed hcl.Diagnostics) bool {
+	result.oldFailed = result.oldFailed || old.HasErrors()
 	result.Diags = slices.Concat(result.Diags, slices.DeleteFunc(old, func(d *hcl.Diagnostic) bool {
 		return d.Severity != hcl.DiagError || slices.ContainsFunc(changed, func(same *hcl.Diagnostic) bool { return same.Detail == d.Detail })
 	}), changed)
 	return result.Diags.HasErrors()
+}
+
+var missingFile = regexp.MustCompile(`not exist|no such file|is missing from`)
+
+// compareOrValidate only validates New if Old is invalid, so that a change can repair an inventory.
+func (result *Result) compareOrValidate(ctx context.Context, r Request) error {
+	err := result.compare(ctx, r)
+	if err != nil || r.Old == "" || !result.Diags.HasErrors() || slices.ContainsFunc(result.Diags, needsValue) {
+		return err
+	}
+	alone := &Result{Sources: result.Sources}
+	itself := Request{Old: r.New, New: r.New, Vars: r.Vars, VarFiles: r.VarFiles, Download: r.Download, Now: r.Now}
+	if err := alone.compare(ctx, itself); err != nil || alone.Diags.HasErrors() {
+		result.Diags = alone.Diags
+		return err
+	}
+	if !result.oldFailed { // New is invalid only as a successor of Old
+		return nil
+	}
+	untracked := r.extracted && slices.ContainsFunc(slices.Collect(maps.Keys(alone.used)), func(name string) bool { return !r.tracked[name] })
+	if i := slices.IndexFunc(result.Diags, func(d *hcl.Diagnostic) bool { return d.Severity == hcl.DiagError && missingFile.MatchString(d.Detail) }); i >= 0 && untracked {
+		result.Diags[i].Extra = &inventory.Advice{Hint: "A revision has no submodules and no ignored files. Use a second checkout as OLD."}
+		return nil
+	}
+	for _, d := range result.Diags {
+		if d.Severity == hcl.DiagError {
+			d.Severity, d.Summary, d.Extra = hcl.DiagWarning, "OLD is invalid: "+d.Summary, nil
+			alone.Diags = append(alone.Diags, d)
+		}
+	}
+	alone.Offline.OldInvalid = true
+	alone.Offline.Unknown = []string{"To see the changes, use the last revision that was applied as OLD, or run `kinstall plan`."}
+	*result = *alone
+	return nil
 }
 
 func (result *Result) compare(ctx context.Context, r Request) error {
@@ -155,14 +196,18 @@ func (result *Result) compare(ctx context.Context, r Request) error {
 		return err
 	}
 	next, diags, err := load(r.New, r, result.Sources, old)
-	if err != nil || result.add(oldDiags, diags) || result.add(old.readFiles(ctx, r.Download, next), next.readFiles(ctx, r.Download, old)) {
+	if err != nil || result.add(oldDiags, diags) {
 		return err
+	}
+	result.used = next.used
+	if readSettings(r, old, next); result.add(old.readFiles(ctx, r.Download, next), next.readFiles(ctx, r.Download, old)) {
+		return nil
 	}
 	result.describeGaps(r, old, next)
 	old.omit(result.Offline.ChangedAddons, next)
 	next.omit(result.Offline.ChangedAddons, old)
-	if old.borrow(next); !r.extracted { // a revision has no ignored files
-		next.borrow(old)
+	if old.borrow(next, r.tracked); !r.extracted { // a revision has no ignored files
+		next.borrow(old, nil)
 	}
 	keys, sameLock := plan.NewOfflineKeys(old.inv, old.files, r.Now), bytes.Equal(old.lockFile, next.lockFile)
 	if old.lockFile == nil { // the first apply has written it

@@ -63,8 +63,7 @@ func output(t testing.TB, r Request) string {
 		return fmt.Sprint(result.Diags.Errs())
 	}
 	var out strings.Builder
-	doc := render.NewDocument(result.Delta)
-	if doc.Offline = result.Offline; render.Text(&out, doc, render.Options{}) != nil {
+	if render.Text(&out, result.Document(), render.Options{}) != nil {
 		t.Fatal("not printed")
 	}
 	return out.String() + fmt.Sprint(result.Incomplete)

@@ -27,9 +27,11 @@ type side struct {
 	lockFile []byte
 	files    map[string][]byte
 	charts   map[string]plan.OfflineChart
-	absent   []string          // the secret files that the checkout lacks
-	remote   map[string]string // a digest of what is known about each source that was not downloaded
-	failed   error             // the first download that failed
+	settings map[string]inventory.Setting
+	named    map[string]plan.OfflineFile // the files of the settings
+	absent   []string                    // the secret files that the checkout lacks
+	remote   map[string]string           // a digest of what is known about each source that was not downloaded
+	failed   error                       // the first download that failed
 }
 
 // load reads an inventory. The variables files are relative to the top of the checkout. Without a
@@ -43,7 +45,7 @@ func load(file string, r Request, sources map[string]*hcl.File, previous *side) 
 		return nil, nil, err
 	}
 	s := &side{checkout: c, files: map[string][]byte{}, charts: map[string]plan.OfflineChart{}, remote: map[string]string{}}
-	options := inventory.Options{Vars: r.Vars, Files: sources, Now: r.Now, Sensitive: redact.Declare, Unread: "unread-", HomeDir: "/~",
+	options := inventory.Options{Vars: r.Vars, Files: sources, Now: r.Now, Sensitive: redact.Declare, Unread: "unread-", HomeDir: home,
 		Encrypted: func(path string) bool { return c.secrets[c.name(path)] != "" }}
 	for _, name := range r.VarFiles {
 		if _, err := c.resolve(filepath.Join(c.root, name)); !errors.Is(err, fs.ErrNotExist) { // the change may add the file
@@ -67,11 +69,16 @@ func load(file string, r Request, sources map[string]*hcl.File, previous *side) 
 		clear(s.lock.Artifacts) // no download must be checked against an unknown digest
 	}
 	for _, d := range diags {
-		if d.Summary == "Variable not set" || d.Severity == hcl.DiagError && strings.Contains(redact.Declared(d.Detail), redact.Sensitive) {
+		if needsValue(d) {
 			d.Extra = &inventory.Advice{Hint: "kinstall diff reads neither secrets nor the environment. Pass a value, or a harmless one of the same form, with -var NAME=VALUE."}
 		}
 	}
 	return s, diags, nil
+}
+
+// needsValue reports whether an error may only be due to a variable whose value is unknown here.
+func needsValue(d *hcl.Diagnostic) bool {
+	return d.Summary == "Variable not set" || d.Severity == hcl.DiagError && strings.Contains(redact.Declared(d.Detail), redact.Sensitive)
 }
 
 // unknownDigest begins each digest that no lock file has.
@@ -93,11 +100,34 @@ func (s *side) proposeLock(known map[string]string) inventory.Lock {
 func (s *side) compile(keys *plan.OfflineKeys, known map[string]string) (plan.Revision, inventory.Lock, hcl.Diagnostics) {
 	lock := s.proposeLock(known)
 	p, diags := plan.Compile(s.inv, lock, s.lockFile, keys, s.files)
-	return plan.Revision{Plan: p, Charts: s.charts}, lock, slices.DeleteFunc(diags, func(d *hcl.Diagnostic) bool { return d.Summary == "CA keeps its key" }) // the real key is unknown
+	return plan.Revision{Plan: p, Charts: s.charts, Settings: s.settings, Files: s.named}, lock, slices.DeleteFunc(diags, func(d *hcl.Diagnostic) bool { return d.Summary == "CA keeps its key" }) // the real key is unknown
+}
+
+// oldVarFiles returns the variables files of Old. If both inventories are in one checkout, a file that is
+// nearer to New has its counterpart at the same distance from Old.
+func (r Request) oldVarFiles() []string {
+	old, oldErr := checkoutOf(r.Old)
+	next, err := checkoutOf(r.New)
+	if cmp.Or(oldErr, err) != nil { // load reports it
+		return r.VarFiles
+	}
+	files := slices.Clone(r.VarFiles)
+	for i, name := range files {
+		relative, _ := filepath.Rel(filepath.Dir(next.name(r.New)), name)
+		beside := filepath.Join(filepath.Dir(old.name(r.Old)), relative)
+		fromNew, _ := filepath.Rel(filepath.Dir(next.name(r.New)), old.name(r.Old))
+		shared := old.root == next.root
+		onlyOfNew := shared && filepath.IsLocal(relative) && !filepath.IsLocal(fromNew)
+		if onlyOfNew || old.hasFile(filepath.Join(old.root, beside)) && (shared || !old.hasFile(filepath.Join(old.root, name))) {
+			files[i] = beside
+		}
+	}
+	return files
 }
 
 // loadOld ignores a -var for a variable that the change adds.
 func loadOld(r Request, sources map[string]*hcl.File) (*side, hcl.Diagnostics, error) {
+	r.VarFiles = r.oldVarFiles()
 	s, diags, err := load(r.Old, r, sources, nil)
 	if !diags.HasErrors() {
 		return s, diags, err

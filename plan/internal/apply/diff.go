@@ -72,8 +72,9 @@ type Delta struct {
 	// the cluster's objects may not match the inventory afterwards.
 	ReplacesData bool
 
-	newest    string        // see upgrade.Newest
-	keyRecord keyset.Record // the fingerprints of the cluster's keys, as the control-plane nodes have recorded them
+	batches   [][]workload.Maintenance // see Forecast
+	newest    string                   // see upgrade.Newest
+	keyRecord keyset.Record            // the fingerprints of the cluster's keys, as the control-plane nodes have recorded them
 }
 
 // Diff runs the stages of planning.

@@ -118,6 +118,29 @@ func (d *Delta) History() History {
 	return h
 }
 
+// AppliedSettings returns the fingerprints of the last complete apply, or nil if none is recorded. The
+// settings of the hosts that the delta leaves out count as applied.
+func (d *Delta) AppliedSettings() map[string]string {
+	log := d.storedHistory().log
+	if log.Settings == nil {
+		return nil
+	}
+	for i := len(log.Applies) - 1; i >= 0 && log.Applies[i].Partial; i-- {
+		for _, c := range log.Applies[i].Changes {
+			if log.Settings[c.Setting] = c.Before; c.Before == "" {
+				maps.DeleteFunc(log.Settings, func(setting, _ string) bool { return strings.HasPrefix(setting+".", c.Setting+".") })
+			}
+		}
+	}
+	maps.DeleteFunc(log.Settings, func(setting, _ string) bool { return d.leavesOut(hostOfSetting(setting)) })
+	for setting, value := range d.Plan.Fingerprints {
+		if d.leavesOut(hostOfSetting(setting)) {
+			log.Settings[setting] = value
+		}
+	}
+	return log.Settings
+}
+
 // HandedOver reports whether the inventory or the history shows that an add-on was left to another owner.
 func (d *Delta) HandedOver() bool {
 	log := d.storedHistory().log
@@ -170,7 +193,7 @@ func (d *Delta) HistoryAtStart(run Run) HistoryFile {
 
 // HistoryOnSuccess returns the history file to write after all steps have succeeded. If the apply
 // changed nothing, the result is empty, unless a host's history is missing, outdated or has
-// different settings, or lacks a commit that has these settings.
+// different settings, lacks a commit that has these settings, or ends with a partial apply.
 func (d *Delta) HistoryOnSuccess(run Run) HistoryFile {
 	s := d.storedHistory()
 	hosts := slices.Concat(s.installed, s.fresh)
@@ -178,7 +201,8 @@ func (d *Delta) HistoryOnSuccess(run Run) HistoryFile {
 		return HistoryFile{}
 	}
 	next := d.appendRun(s, run, true)
-	if d.Summary().Changes() == 0 && s.inSync && maps.Equal(next.Settings, s.log.Settings) && !s.log.GainsCommit(d.Observed.Checkout) {
+	completes := len(s.log.Applies) > 0 && s.log.Applies[len(s.log.Applies)-1].Partial && !next.Applies[len(next.Applies)-1].Partial
+	if d.Summary().Changes() == 0 && !completes && s.inSync && maps.Equal(next.Settings, s.log.Settings) && !s.log.GainsCommit(d.Observed.Checkout) {
 		return HistoryFile{}
 	}
 	next.Serial++ // a higher serial number makes this file newer than the file from HistoryAtStart

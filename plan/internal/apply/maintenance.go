@@ -107,6 +107,7 @@ func (d *Delta) kubeletBatches(group string, items map[model.StepID]*model.Item)
 
 // Forecast is the stage that predicts the effect of the batches on the user's workloads.
 func (d *Delta) Forecast(batches [][]workload.Maintenance) {
+	d.batches = slices.Concat(d.batches, batches)
 	if placement, err := d.Observed.Cluster.Placement(); err == nil && d.KnowsWorkloads(placement) { // else no pod stops, or the API is down
 		accepted := workload.AcceptedBy(d.Plan)
 		// Pods reach the API servers through a Service, so an outage of the endpoint does not affect them.
@@ -118,6 +119,21 @@ func (d *Delta) Forecast(batches [][]workload.Maintenance) {
 			d.Risks = slices.Concat(d.Risks, accepted.Unknown(placement), workload.SlowPods(placement, nodes, d.Plan.Inventory.Rollout.DrainTimeout), d.precautions(nodes))
 		}
 	}
+}
+
+// Drains returns the batches of the forecast. Each other node that is drained is a batch of its own.
+func (d *Delta) Drains() [][]workload.Maintenance {
+	batches, listed := slices.Clone(d.batches), map[string]bool{"": true}
+	for _, m := range slices.Concat(batches...) {
+		listed[m.Node] = true
+	}
+	for _, item := range d.Items {
+		if r, _ := item.Step.Resource.(resource.Reboot); !r.Finish && !listed[d.drainedNode(item)] {
+			listed[d.drainedNode(item)] = true
+			batches = append(batches, []workload.Maintenance{{Node: d.drainedNode(item), Drain: true}})
+		}
+	}
+	return batches
 }
 
 // KnowsWorkloads reports whether the query for a placement has succeeded. If not, it adds a problem.

@@ -2,11 +2,13 @@ package expected
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
 
+	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/model"
@@ -17,6 +19,10 @@ import (
 type Chart struct {
 	fact.Release          // with the hooks of all events
 	Digest, Values string // the digests of the chart and of its values
+	// Upgrade renders the chart for an upgrade, instead of an installation. It is nil without a chart.
+	Upgrade     func() Chart
+	HooksToRun  []any // with their secrets
+	Credentials redact.Set
 }
 
 // api holds what the Kubernetes API and etcd store.
@@ -85,7 +91,7 @@ func (c *Cluster) AskAPI(p *model.Index, queries []fact.Query, charts map[string
 			Metadata struct{ Annotations map[string]string }
 		}
 		_ = json.Unmarshal(o.Manifest, &object) // the API server would refuse other annotations
-		facts.Put(fact.Key{Kind: fact.KindLiveObject, Name: name}, fact.LiveObject{UID: name, Keep: object.Metadata.Annotations["helm.sh/resource-policy"] == "keep"})
+		facts.Put(fact.Key{Kind: fact.KindLiveObject, Name: name}, fact.LiveObject{UID: name, YAML: o.YAML, Keep: object.Metadata.Annotations["helm.sh/resource-policy"] == "keep"})
 	}
 	for _, step := range p.ByHost[model.Cluster] {
 		if o, ok := step.Resource.(resource.Object); ok {
@@ -126,42 +132,69 @@ func (a api) compare(wanted resource.Object) fact.Object {
 func (a api) release(name string, charts map[string]Chart) fact.Release {
 	old, installed := a.charts[name]
 	chart, wanted := charts[name]
-	r := chart.Release
-	r.CRDs, r.Objects = slices.Clone(r.CRDs), slices.Clone(r.Objects)
-	for i, o := range r.CRDs {
-		r.CRDs[i].Found = new(a.compare(objectOf(o)))
-	}
-	stays, changed := map[string]bool{}, old.Digest != chart.Digest
-	for i, o := range r.Objects {
-		found := a.compare(objectOf(o))
-		r.Objects[i].Found, stays[found.UID], changed = &found, true, changed || !found.Exists || found.Differences != nil
-	}
-	for _, o := range old.Objects {
-		if name := objectOf(o).ID().Name(); !stays[name] && !r.Preview {
-			r.Removed, changed = append(r.Removed, name), true
-		}
-	}
-	if installed {
-		r.Revision, r.OwnRevision, r.Status, r.Installed, r.ValuesChange = 1, 1, "deployed", old.Chart, wanted && old.Values != chart.Values
-	}
+	r, changed := a.compareRelease(chart.Release, old.Objects)
 	event := "none"
 	switch {
 	case !installed:
 		r.Action, event = fact.Install, "install"
 	case !wanted:
 		r.Action, event, r.Hooks = fact.Uninstall, "delete", old.Hooks
-	case changed || r.ValuesChange:
-		r.Action, event, r.Reason = fact.Upgrade, "upgrade", "the chart or its values change"
+	case changed || old.Digest != chart.Digest || old.Values != chart.Values:
+		r, event = a.upgrade(old, chart), "upgrade"
 	default:
 		r.Action = ""
+	}
+	if installed {
+		r.Revision, r.OwnRevision, r.Status, r.Installed, r.ValuesChange = 1, 1, "deployed", old.Chart, wanted && old.Values != chart.Values
 	}
 	r.Preview = false
 	r.Hooks = slices.DeleteFunc(slices.Clone(r.Hooks), func(h fact.Hook) bool { return !strings.HasSuffix(h.Event, event) })
 	for i := range r.Objects {
 		o := &r.Objects[i]
 		if o.Regenerated = o.Regenerated && o.Found.Exists && r.Action == fact.Upgrade; o.Regenerated {
-			o.Found.Differences = map[string]string{"": ""}
+			o.Found.Live, o.Found.Planned = strings.ReplaceAll(cmp.Or(o.Found.Live, o.YAML), redact.Generated, "(generated earlier)"), o.YAML
+			o.Found.Differences, o.Regenerated = map[string]string{"": ""}, o.Kind == "Secret"
 		}
 	}
 	return r
+}
+
+// upgrade compares the installation of one chart with an upgrade to another. The objects that an
+// earlier upgrade would have created count as removed too.
+func (a api) upgrade(old, chart Chart) fact.Release {
+	next, before, reason := chart, Chart{}, "the chart or its values change"
+	if next.HooksToRun = nil; chart.Upgrade != nil && !chart.Preview {
+		if upgraded := chart.Upgrade(); upgraded.Preview && upgraded.Invalid == "" {
+			reason += "; shown as an installation, because its upgrade can't be rendered without the cluster or a secret"
+		} else if next = upgraded; old.Upgrade != nil {
+			before = old.Upgrade()
+		}
+	}
+	r, _ := a.compareRelease(next.Release, slices.Concat(old.Objects, before.Objects))
+	r.Action, r.Reason = fact.Upgrade, reason
+	hide := redact.Set{}
+	maps.Copy(hide, before.Credentials)
+	maps.Copy(hide, next.Credentials)
+	r.HooksBefore, r.HooksAfter = hide.ManifestChange(before.HooksToRun, next.HooksToRun)
+	return r
+}
+
+// compareRelease compares the objects of a release with the cluster, and lists the old ones that it lacks.
+func (a api) compareRelease(r fact.Release, old []fact.ReleaseObject) (_ fact.Release, changed bool) {
+	r.CRDs, r.Objects = slices.Clone(r.CRDs), slices.Clone(r.Objects)
+	for i, o := range r.CRDs {
+		r.CRDs[i].Found = new(a.compare(objectOf(o)))
+	}
+	seen := map[component.ObjectIdentity]bool{}
+	for i, o := range r.Objects {
+		found := a.compare(objectOf(o))
+		r.Objects[i].Found, seen[component.Identify(objectOf(o), false)] = &found, true
+		changed = changed || !found.Exists || found.Differences != nil
+	}
+	for _, o := range old {
+		if id := component.Identify(objectOf(o), false); !seen[id] && !r.Preview {
+			r.Removed, seen[id], changed = append(r.Removed, objectOf(o).ID().Name()), true, true
+		}
+	}
+	return r, changed
 }

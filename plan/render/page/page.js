@@ -47,7 +47,7 @@
   // tally counts a list's changes by action.
   function tally(list) {
     const counts = new Map();
-    for (const i of list) counts.set(changes[i].a, (counts.get(changes[i].a) || 0) + 1);
+    for (const i of list) for (const a of changes[i].s ? [changes[i].a, "restart"] : [changes[i].a]) counts.set(a, (counts.get(a) || 0) + 1);
     return Object.keys(actions).filter((a) => counts.has(a)).map((a) => [a, counts.get(a)]);
   }
   const tallied = (list) => el("span", { class: "tally" }, tally(list).map(([a, n]) =>
@@ -79,10 +79,10 @@
   const view = { by: "host", level: "groups", split: false };
   const openGroups = new Set(), openChanges = new Set();
 
-  const rolesOf = (p) => places[p].roles || [];
+  const rolesOf = (p) => (places[p].roles || []).map((r) => r === "master" ? "control-plane" : r);
   function fits(i) {
     const c = changes[i];
-    if (filter.actions.size && !filter.actions.has(c.a)) return false;
+    if (filter.actions.size && !filter.actions.has(c.a) && !(c.s && filter.actions.has("restart"))) return false;
     if (filter.kind && c.k !== filter.kind) return false;
     if (filter.cause && !(c.r || []).some((r) => r.c === filter.cause)) return false;
     if (filter.host.startsWith("place ") && c.p !== Number(filter.host.slice(6))) return false;
@@ -170,7 +170,7 @@
     const left = (p) => places[p].state === "leaves";
     const rest = new Set(hosts);
     const take = (fit) => { const found = [...rest].filter(fit); found.forEach((p) => rest.delete(p)); return found; };
-    const leaving = take(left), masters = take(has("master")), etcd = take(has("etcd")), workers = take(has("worker")), containers = take(has("container"));
+    const leaving = take(left), masters = take(has("control-plane")), etcd = take(has("etcd")), workers = take(has("worker")), containers = take(has("container"));
     const carriers = take((p) => c.carriers.includes(p)), others = [...rest];
     const api = places.findIndex((p) => p.id === "(cluster)"), operator = places.findIndex((p) => p.id === "(operator)");
     const place = (p, title) => ofPlace[p].length ? el("p", { class: "note" }, title + " ", button({ class: "chip", onclick: () => only({ host: "place " + p }) }, tallied(ofPlace[p]))) : null;

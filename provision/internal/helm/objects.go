@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"maps"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -15,7 +14,6 @@ import (
 	utilyaml "k8s.io/apimachinery/pkg/util/yaml"
 	"sigs.k8s.io/yaml"
 
-	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
@@ -42,55 +40,6 @@ func (o Object) sameName(other Object) bool { return SameName(o.Unstructured, ot
 // SameName reports whether two objects of a chart have the same group, kind, namespace and name.
 func SameName(a, b *unstructured.Unstructured) bool {
 	return a.GetName() == b.GetName() && a.GetNamespace() == b.GetNamespace() && a.GroupVersionKind().GroupKind() == b.GroupVersionKind().GroupKind()
-}
-
-// MarkGenerated compares two renderings of an object. It returns the first rendering, with
-// redact.Generated in place of every value that differs.
-func MarkGenerated(first, second *unstructured.Unstructured) *unstructured.Unstructured {
-	marked, _ := markGenerated(first.Object, second.Object).(map[string]any)
-	return &unstructured.Unstructured{Object: marked}
-}
-
-func markGenerated(first, second any) any {
-	switch a := first.(type) {
-	case map[string]any:
-		if b, ok := second.(map[string]any); ok && len(a) == len(b) {
-			marked := make(map[string]any, len(a))
-			for key := range a {
-				if _, both := b[key]; !both {
-					return redact.Generated
-				}
-				marked[key] = markGenerated(a[key], b[key])
-			}
-			return marked
-		}
-	case []any:
-		if b, ok := second.([]any); ok && len(a) == len(b) {
-			marked := make([]any, len(a))
-			for i := range a {
-				marked[i] = markGenerated(a[i], b[i])
-			}
-			return marked
-		}
-	}
-	if reflect.DeepEqual(first, second) {
-		return first
-	}
-	return redact.Generated
-}
-
-// matches reports whether value is deeply equal to pattern. The string
-// redact.Generated in pattern is a wildcard that matches any value.
-func matches(pattern, value any) bool {
-	switch pattern := pattern.(type) {
-	case map[string]any:
-		other, ok := value.(map[string]any)
-		return ok && maps.EqualFunc(pattern, other, matches)
-	case []any:
-		other, ok := value.([]any)
-		return ok && slices.EqualFunc(pattern, other, matches)
-	}
-	return pattern == redact.Generated || pattern == value
 }
 
 // firstDifference compares two lists of objects, ignoring generated values such as random

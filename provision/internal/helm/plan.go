@@ -29,6 +29,8 @@ type Plan struct {
 	HookObjects []Object
 	// HooksToRun are the objects of the hooks that the operation runs.
 	HooksToRun []Object
+	// StoredHooks are the upgrade hooks of the revision that an upgrade replaces.
+	StoredHooks []Object
 	// Stored holds the objects of the existing revisions that the operation replaces. The
 	// latest revision's objects come first.
 	Stored []Object
@@ -105,7 +107,13 @@ func (c *Client) Plan(ctx context.Context, chart *Chart, apiVersions []string, v
 	if err != nil {
 		return p, RenderError{p.secrets().Error(err)}
 	}
-	p.propose(found, r.revision > 1)
+	if p.propose(found, r.revision > 1); r.revision > 1 {
+		var before Plan
+		hooks, _ := hooksOf(history[0]) // they are only shown
+		before.runHooks(hooks, release.HookPreUpgrade, release.HookPostUpgrade)
+		p.StoredHooks = before.HooksToRun
+		p.addCredentials(hookObjects(hooks))
+	}
 	return p, nil
 }
 

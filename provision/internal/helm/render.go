@@ -111,10 +111,14 @@ func (r renderer) twice() (*rendering, error) {
 }
 
 // later returns a copy of the renderer whose template function "now" returns a future
-// time. Every field of that time, from the year to the second, is shifted. A value that depends on
+// time. Every field of that time, from the year to the zone, is shifted. A value that depends on
 // the time therefore differs between the two renderers.
 func (r renderer) later() renderer {
-	functions := template.FuncMap{"now": func() time.Time { return time.Now().AddDate(1, 1, 1).Add(time.Hour + time.Minute + 30*time.Second) }}
+	functions := template.FuncMap{"now": func() time.Time {
+		then := time.Now().AddDate(1, 1, 1).Add(time.Hour + time.Minute + 30*time.Second)
+		_, offset := then.Zone()
+		return then.In(time.FixedZone("LATER", offset+60))
+	}}
 	maps.Copy(functions, r.functions)
 	r.functions = functions
 	return r
@@ -166,13 +170,18 @@ var ErrNeedsCluster = errors.New("it reads objects from the cluster")
 // and the chart's own CRDs exist. If rendering fails, Preview tries again and also assumes every
 // API that the chart mentions, because another add-on may install that API. The error is an
 // *InputError, or it wraps ErrNeedsCluster.
-func (c *Chart) Preview() (*Plan, error) {
+func (c *Chart) Preview() (*Plan, error) { return c.preview(1) }
+
+// PreviewUpgrade is like Preview, for the first upgrade of a release.
+func (c *Chart) PreviewUpgrade() (*Plan, error) { return c.preview(2) }
+
+func (c *Chart) preview(revision int) (*Plan, error) {
 	crds, err := c.CRDs()
 	if err != nil {
 		return nil, err
 	}
 	lookedUp := false
-	r := renderer{Chart: c, revision: 1, apiVersions: slices.Concat(builtinVersions(), DefinedVersions(crds)), functions: template.FuncMap{
+	r := renderer{Chart: c, revision: revision, apiVersions: slices.Concat(builtinVersions(), DefinedVersions(crds)), functions: template.FuncMap{
 		"lookup": func(_, _, _, _ string) map[string]any {
 			lookedUp = true
 			return map[string]any{}
@@ -191,7 +200,7 @@ func (c *Chart) Preview() (*Plan, error) {
 	}
 	p := &Plan{chart: c, CRDs: crds, Credentials: redact.Set{}}
 	p.Preview, p.LookedUp, p.previewed = true, lookedUp, found.hooks
-	p.propose(found, false)
+	p.propose(found, revision > 1)
 	return p, nil
 }
 
