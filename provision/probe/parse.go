@@ -171,12 +171,14 @@ func (p *parser) put(set fact.Set, q fact.Query, about, label string, parse func
 	set.Put(q.Key(), value)
 }
 
-// conditionLines limits how many lines of a condition's output are read.
-const conditionLines = 200
+// conditionLines limits the output of a condition. A firewalld zone has up to two lines for each host.
+const conditionLines = 50_000
 
 func parseCondition(text []byte) (any, error) {
 	all := lines(text)
-	all = all[:min(len(all), conditionLines)]
+	if len(all) > conditionLines {
+		return nil, fmt.Errorf("the answer has %d lines, and at most %d are read", len(all), conditionLines)
+	}
 	for i := range all {
 		all[i] = shortened(all[i])
 	}

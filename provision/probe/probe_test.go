@@ -611,6 +611,10 @@ func testOtherKinds(t *testing.T, m *machine) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	var missing fact.Value
+	if exec.Command("sh", "-c", `test -s "/lib/modules/$(uname -r)/modules.builtin"`).Run() != nil {
+		missing.Value = fact.Unlisted
+	}
 	firewall := func(args ...string) fact.Query {
 		return fact.Query{Kind: fact.KindFirewall, Name: args[0] + "/" + strings.Join(args[1:], " "), Args: args}
 	}
@@ -626,7 +630,7 @@ func testOtherKinds(t *testing.T, m *machine) {
 		{fact.Query{Kind: fact.KindPackage, Name: "socat"}, fact.Package{}},
 		{fact.Query{Kind: fact.KindSysctl, Name: "kernel.pid_max"}, fact.Value{Exists: true, Value: strings.TrimSpace(string(pidMax))}},
 		{fact.Query{Kind: fact.KindSysctl, Name: "kernel.no_such_thing"}, fact.Value{}},
-		{fact.Query{Kind: fact.KindModule, Name: "no-such-module"}, fact.Value{}},
+		{fact.Query{Kind: fact.KindModule, Name: "no-such-module"}, missing},
 		{fact.Query{Kind: fact.KindRoute, Name: "10.244.1.0/24"}, fact.Route{Exists: true, Via: "10.88.0.12", Device: "eth0"}},
 		{fact.Query{Kind: fact.KindRoute, Name: "10.244.2.0/24"}, fact.Route{Exists: true, Via: "10.88.0.13,10.88.0.14", Device: "eth0"}},
 		{fact.Query{Kind: fact.KindRoute, Name: "10.244.0.0/16"}, fact.Route{}},
@@ -1067,6 +1071,15 @@ func TestConditions(t *testing.T) {
 			if diff := cmp.Diff(want, got, cmpopts.EquateEmpty()); err != nil || diff != "" {
 				t.Errorf("%s, %s: %v (-want +got):\n%s", name, condition, err, diff)
 			}
+		}
+	}
+}
+
+func TestLongConditionIsNotCut(t *testing.T) {
+	for _, n := range []int{10_000, conditionLines + 1} {
+		answer, err := parseCondition(bytes.Repeat([]byte("source\n"), n))
+		if got, _ := answer.([]string); len(got) != n && (err == nil || n <= conditionLines) {
+			t.Errorf("got %d of %d lines, and the error %v", len(got), n, err)
 		}
 	}
 }

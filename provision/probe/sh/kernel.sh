@@ -70,7 +70,7 @@ ask_modules() {
 			answer "$index" ok 'in effect'
 		elif grep -q -s -E "/$(printf %s "$name" | sed 's/_/[_-]/g')[.]ko([.][a-z0-9]+)?:" "/lib/modules/$(uname -r)/modules.dep"; then
 			answer "$index" ok loadable
-		elif [ -z "$effect$builtin" ]; then
+		elif [ "$effect$builtin" = "$nl" ]; then
 			answer "$index" ok unlisted
 		else
 			answer "$index" ok absent
