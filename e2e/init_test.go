@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -37,6 +38,23 @@ func droppedPodAddresses(t *testing.T, w *world) {
 	if len(problems) != len(nodes) || slices.ContainsFunc(problems, func(p plan.Problem) bool { return p.Code != "pod-addresses-dropped" }) {
 		t.Errorf("problems: %+v", problems)
 	}
+	w.shell(t, "iptables -A FORWARD -p icmp -j DROP")
+	defer w.shell(t, "iptables -D FORWARD -p icmp -j DROP")
+	if r := w.mustRun(t, "plan", "-json", w.inventory); !strings.Contains(r.stdout, "could not check whether the network forwards") || !strings.Contains(r.stdout, "could not check the path MTU") {
+		t.Errorf("without ICMP: %.3000s", r)
+	}
+}
+
+// allowDocumentedPorts makes the lab's bridge a security group with the ports of requirements.md. Call
+// dropForeignSources first.
+func (w *world) allowDocumentedPorts(t *testing.T) {
+	t.Helper()
+	const rule = "iptables -A FORWARD -s 10.88.0.0/16 -d 10.88.0.0/16 "
+	script := rule + "-m conntrack --ctstate ESTABLISHED -j ACCEPT\n"
+	for _, m := range regexp.MustCompile(`\b(TCP|UDP) (\d+)`).FindAllStringSubmatch(string(must(os.ReadFile("../docs/getting-started/requirements.md"))), -1) {
+		script += rule + "-p " + m[1] + " --dport " + m[2] + " -j ACCEPT\n"
+	}
+	w.shell(t, script+rule+"-j DROP")
 }
 
 // init runs `kinstall init` for machines, with the lab's SSH key and known_hosts in ~/.ssh. The lab's
@@ -106,12 +124,14 @@ func (w *world) installProposal(t *testing.T, network string, logins []string) {
 }
 
 // TestExamplesInit runs the README's two commands on machines that resemble a cloud's: they share a
-// hostname, have a user with sudo, and are behind a bridge that drops pod addresses.
+// hostname, have a user with sudo, and are behind a bridge that drops pod addresses and all ports that the
+// docs omit.
 func TestExamplesInit(t *testing.T) {
 	partOf(t, "examples")
 	inMirror(t, (*components.Builder).BuildKubeRouter)
 	w := newWorld(t, "e2e-init", kubernetes("vip")...)
 	w.dropForeignSources(t)
+	w.allowDocumentedPorts(t)
 	var logins []string
 	for _, host := range masters {
 		w.ssh(t, host, "echo debian >/etc/hostname; hostname debian")

@@ -139,7 +139,7 @@ func (a *app) propose(c *cli.Context, path string, hosts []string) ([]byte, erro
 		}); err != nil {
 			return nil, fmt.Errorf("%w\nnothing was written", err)
 		}
-		p.Adapt(f.AskAll(c.Context, p.PathQueries), f.DroppedSources(c.Context, p.SourceTests()))
+		p.Adapt(f.AskAll(c.Context, p.PathQueries), f.UnprovenSources(c.Context, p.SourceTests()))
 	}
 	p.ControlPlane, p.IsSSHAlias = cmp.Or(count, p.ControlPlane), config.Names
 	if p.Dedicated = len(hosts)-p.ControlPlane >= 2; c.IsSet("dedicated") {

@@ -239,7 +239,7 @@ func (f *fakeFleet) AskAll(context.Context, func(string) []fact.Query) map[strin
 	return f.observed.Hosts
 }
 
-func (*fakeFleet) DroppedSources(context.Context, []plan.SourceTest) []plan.SourceTest { return nil }
+func (*fakeFleet) UnprovenSources(context.Context, []plan.SourceTest) []plan.SourceTest { return nil }
 
 func (f *fakeFleet) ObservePKI(context.Context) plan.Observed { return f.pki }
 

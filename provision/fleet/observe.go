@@ -45,7 +45,7 @@ func (f *Fleet) Observe(ctx context.Context, p *plan.Plan) (plan.Observed, error
 	if p.CheckPKI(observed) != nil {
 		return observed, nil // etcd and the API would reject kinstall's certificates
 	}
-	for _, t := range f.DroppedSources(ctx, p.SourceTests(observed)) {
+	for _, t := range f.UnprovenSources(ctx, p.SourceTests(observed)) {
 		t.RecordDropped(observed)
 	}
 	leaving := p.Departures(observed)

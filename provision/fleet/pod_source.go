@@ -5,6 +5,7 @@ import (
 	_ "embed"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -16,30 +17,33 @@ import (
 //go:embed pod_source.sh
 var podSourceScript string
 
-// DroppedSources runs the tests, and returns those whose packets from the pod's address were
-// dropped. A test that can't be run is not returned: the check after the installation covers it.
-func (f *Fleet) DroppedSources(ctx context.Context, tests []plan.SourceTest) (dropped []plan.SourceTest) {
-	drops := make([]bool, len(tests))
+// DroppedSources is like UnprovenSources, without the tests that have no result.
+func (f *Fleet) DroppedSources(ctx context.Context, tests []plan.SourceTest) []plan.SourceTest {
+	return slices.DeleteFunc(f.UnprovenSources(ctx, tests), func(t plan.SourceTest) bool { return t.Unknown != "" })
+}
+
+// UnprovenSources runs the tests, and returns those that have failed or have no result.
+func (f *Fleet) UnprovenSources(ctx context.Context, tests []plan.SourceTest) (unproven []plan.SourceTest) {
+	tests, passed := slices.Clone(tests), make([]bool, len(tests))
 	var group panics.Group
 	group.SetLimit(f.Options.Parallelism)
 	for i, t := range tests {
 		group.Go(func() error {
-			drops[i] = f.dropsSource(ctx, t)
+			passed[i], tests[i].Unknown = f.testSource(ctx, t)
 			return nil
 		})
 	}
 	_ = group.Wait()
 	for i, t := range tests {
-		if drops[i] {
-			dropped = append(dropped, t)
+		if !passed[i] {
+			unproven = append(unproven, t)
 		}
 	}
-	return dropped
+	return unproven
 }
 
-// dropsSource sends four packets from the pod's address, and then one from the host's own. It
-// reports whether only one arrived.
-func (f *Fleet) dropsSource(ctx context.Context, t plan.SourceTest) bool {
+// testSource sends four packets from the pod's address, and then one from the host's own.
+func (f *Fleet) testSource(ctx context.Context, t plan.SourceTest) (passed bool, unknown string) {
 	ok := true
 	run := func(host string, words ...string) int {
 		if !ok {
@@ -55,8 +59,17 @@ func (f *Fleet) dropsSource(ctx context.Context, t plan.SourceTest) bool {
 		return fmt.Sprintf("450000200000000040010000%x%x1100eeff0000000000000000", from.As4(), t.ToAddress.As4())
 	}
 	pod := packet(t.Pod)
-	before := run(t.To, "expect", t.ToAddress.String(), t.Pod.String())
+	before := run(t.To, "count")
 	run(t.From, "send", pod, pod, pod, pod, packet(t.FromAddress))
-	after := run(t.To, "count")
-	return ok && after == before+1
+	switch arrived := run(t.To, "count") - before; {
+	case !ok:
+		return false, "the test needs perl or python3, and a raw socket"
+	case arrived > 1:
+		return true, ""
+	case arrived < 1:
+		return false, "the test's ICMP packets are blocked"
+	case run(t.To, "filters", t.ToAddress.String(), t.Pod.String()) > 0 || !ok:
+		return false, "the test's packets were dropped, possibly by the receiving host"
+	}
+	return false, ""
 }

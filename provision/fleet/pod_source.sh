@@ -4,11 +4,12 @@ count() {
 	awk '$1 == "IcmpMsg:" { for (i = 2; i <= NF; i++) { if (name[i] == "InType17") n = $i; name[i] = $i } } END { print n + 0 }' /proc/net/snmp
 }
 
-# expect ADDRESS POD fails if the host itself might drop a packet from POD.
-expect() {
-	if { nft list ruleset || :; iptables-save || :; iptables-legacy-save || :; } 2>/dev/null | grep -i -w -e drop -e reject >/dev/null; then exit 1; fi
-	ip route get "$1" from "$2" iif "$(ip -o addr show to "$1" | awk 'NR == 1 { print $2 }')" >/dev/null || exit 1
-	count
+# filters ADDRESS POD prints 1 if the host itself might drop a packet from POD.
+filters() {
+	if { nft list ruleset || :; iptables-save || :; iptables-legacy-save || :; } 2>/dev/null | grep -i -w -e drop -e reject >/dev/null ||
+		! ip route get "$1" from "$2" iif "$(ip -o addr show to "$1" | awk 'NR == 1 { print $2 }')" >/dev/null; then
+		echo 1
+	fi
 }
 
 # send PACKET... sends IP packets, given in hexadecimal, through a raw socket.

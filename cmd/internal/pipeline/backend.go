@@ -44,7 +44,7 @@ type Fleet interface {
 	Observe(context.Context, *plan.Plan) (plan.Observed, error)
 	ObservePKI(context.Context) plan.Observed
 	AskAll(_ context.Context, queries func(host string) []fact.Query) map[string]plan.Observation
-	DroppedSources(context.Context, []plan.SourceTest) []plan.SourceTest
+	UnprovenSources(context.Context, []plan.SourceTest) []plan.SourceTest
 	ReadPKICopy(ctx context.Context, host string) (content, key []byte, err error)
 	Apply(ctx context.Context, d *plan.Delta, notify func(provision.Event)) (*provision.Report, error)
 	Look(context.Context, *plan.Delta, []resource.Check) map[resource.Check]error

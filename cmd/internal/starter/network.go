@@ -13,6 +13,7 @@ import (
 const (
 	ethernetMTU   = 1500
 	vxlanOverhead = 50
+	safeMTU       = 1280 // of pods; with VXLAN, it also fits through WireGuard and IPsec
 )
 
 // network is a range of addresses that something uses. For the cluster's own networks, why says why
@@ -99,14 +100,19 @@ func (p *Proposal) SourceTests() []plan.SourceTest {
 	return plan.SourceRing(senders)
 }
 
-// Adapt changes the pod network according to the results of PathQueries and SourceTests.
-func (p *Proposal) Adapt(paths map[string]plan.Observation, dropped []plan.SourceTest) {
+// Adapt changes the pod network according to the results of PathQueries, and the SourceTests that have
+// not passed. Without a result, it chooses what works in either case.
+func (p *Proposal) Adapt(paths map[string]plan.Observation, unproven []plan.SourceTest) {
 	for _, m := range p.machines {
 		if path, _ := paths[m.Argument].Facts.Path(p.PathQueries(m.Argument)[0].Name); path.Largest > 0 {
 			p.mtu = min(p.mtu, path.Largest)
+		} else if !path.Fits {
+			p.unmeasured = true
 		}
 	}
-	if len(dropped) > 0 {
+	if slices.ContainsFunc(unproven, func(t plan.SourceTest) bool { return t.Unknown == "" }) {
 		p.tunnels = "the network between the machines drops packets from pod addresses"
+	} else if len(unproven) > 0 {
+		p.tunnels = "it is unknown whether the network forwards packets from pod addresses: " + unproven[0].Unknown
 	}
 }

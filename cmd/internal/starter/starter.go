@@ -51,6 +51,7 @@ type Proposal struct {
 	pods, services network
 	tunnels        string // why the pod network needs tunnels, or ""
 	mtu            int    // between the machines
+	unmeasured     bool   // the MTU of some path is unknown
 	// choices lists the sets of addresses that the cluster could use, best first. The last one needs
 	// no test. Each set has an address for each machine.
 	choices  [][]netip.Addr

@@ -84,10 +84,13 @@ func TestProposals(t *testing.T) {
 		"a resolver in the service network": {machines: []Machine{machine("a", "192.168.0.2/24").with("resolvers", "10.100.0.53")}, want: []string{`service_cidr = "10.245.0.0/16"`}},
 		"old iptables, arm64": {machines: []Machine{machine("a", "10.0.0.11/24").with("iptables", "iptables v1.8.7 (nf_tables)").edited(func(h *fact.Host) { h.Architecture = "arm64" })},
 			want: []string{"policies = false", `architecture = "arm64"`}},
-		"dropped pod addresses, and a small MTU": {machines: numbered(3), adapt: func(p *Proposal) {
+		"no results": {machines: numbered(2), adapt: func(p *Proposal) { p.Adapt(nil, []plan.SourceTest{{Unknown: "blocked"}}) },
+			want: []string{"it is unknown", `backend = "vxlan"`, "mtu = 1280"}},
+		"dropped pod addresses, and a small MTU": {machines: numbered(2), adapt: func(p *Proposal) {
 			paths := fact.NewSet(fact.Host{})
+			paths.Put(fact.Key{Kind: fact.KindPath, Name: "10.0.0.12"}, fact.Path{Answers: true, Fits: true})
 			paths.Put(fact.Key{Kind: fact.KindPath, Name: "10.0.0.11"}, fact.Path{Answers: true, Largest: 1450})
-			p.Adapt(map[string]plan.Observation{"10.0.0.13:0": {Facts: paths}}, p.SourceTests()[:1])
+			p.Adapt(map[string]plan.Observation{"10.0.0.11:0": {Facts: paths}, "10.0.0.12:0": {Facts: paths}}, p.SourceTests()[:1])
 		}, want: []string{`backend = "vxlan"`, "mtu = 1400"}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -113,7 +113,10 @@ func (p *Proposal) writeNetwork(w *writer) {
 			w.line("tunnel_sources = %q\n", inventory.SourcesHosts)
 		}
 	}
-	if p.mtu < ethernetMTU {
+	if p.unmeasured && p.mtu-overhead > safeMTU {
+		w.comment("The path MTU is unknown, because ping is blocked or missing. This value fits all usual networks. If packets of %d bytes pass, %d is faster.", p.mtu, p.mtu-overhead)
+		w.line("mtu = %d\n", safeMTU)
+	} else if p.mtu < ethernetMTU {
 		w.comment("Packets between the machines can have at most %d bytes.", p.mtu)
 		w.line("mtu = %d\n", p.mtu-overhead)
 	}

@@ -3,6 +3,7 @@ package preflight
 import (
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/kinstall/kinstall/plan/fact"
@@ -23,7 +24,7 @@ type HostCondition struct {
 	// Script is a script for the host's sh, which may use the functions of
 	// provision/probe/probe.sh. It must not change the host, must set its variables before using
 	// them, and must print nothing if the check passes. A script that begins with beforeInstall
-	// exits at once on an installed host.
+	// exits at once on an installed host. If it can't tell, it prints a line that begins with unknown.
 	Script string
 	args   func(*model.Index, inventory.Host) []string // arguments of the script
 	// The evaluate function turns the script's output into problems. It is nil if a separate
@@ -38,7 +39,7 @@ const beforeInstall = "installed && exit\n"
 
 // HostConditions returns all preflight checks that run a script, in display order. Callers share the list.
 var HostConditions = sync.OnceValue(func() []HostCondition {
-	return append(slices.Concat(leftovers(), overrides(), diskConditions(), dnsConditions(), iptablesConditions(), platformConditions()), requiredPrograms(), Connectivity(), UFW(), serviceRoute(), tunnelSource(), mountedPaths(), kernelPackage())
+	return append(slices.Concat(leftovers(), overrides(), diskConditions(), dnsConditions(), iptablesConditions(), platformConditions()), requiredPrograms(), Connectivity(), UFW(), serviceRoute(), tunnelSource(), mountedPaths(), kernelPackage(), addressTools())
 })
 
 // ConditionQueries returns the queries that run the conditions' scripts on a host.
@@ -65,6 +66,7 @@ func CheckConditions(p *model.Index, host inventory.Host, o model.Observation, r
 	var problems []model.Problem
 	for _, c := range HostConditions() {
 		lines, err := o.Facts.Condition(c.Name)
+		lines = slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return strings.HasPrefix(line, unknown) })
 		if c.evaluate == nil || c.risk != risk || errors.Is(err, fact.ErrNotObserved) || len(lines) == 0 {
 			continue
 		}

@@ -37,7 +37,7 @@ func diskConditions() []HostCondition {
 			Name:   "mounts",
 			State:  "a file system for binaries or data is read-only. Or binaries or containers would run from a `noexec` mount, which hardening guides recommend for /var",
 			Remedy: "remount it without that option, and update /etc/fstab",
-			Script: beforeInstall + `has findmnt || exit
+			Script: beforeInstall + `has findmnt || { echo "` + unknown + `the mount options (findmnt is missing)"; exit; }
 for p; do
 	q=$p
 	while [ ! -d "$q" ]; do q=${q%/*}; q=${q:-/}; done

@@ -37,7 +37,7 @@ grep -s '^nameserver' "$f"`,
 			Remedy: "remove the domain from `search`; this check is only a warning",
 			on:     component.OnNodes,
 			Script: beforeInstall + `grep -qs -E '^(search|domain)[[:blank:]]+[^.[:blank:]]' /etc/resolv.conf || exit
-timeout 5 getent ahostsv4 kinstall-asks-for-a-name-that-nobody-has | head -n 1`,
+{ timeout 5 getent ahostsv4 kinstall-asks-for-a-name-that-nobody-has || [ $? = 2 ] || echo "` + unknown + `for wildcard DNS (no DNS server answers)"; } | head -n 1`,
 			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 				address, _, _ := strings.Cut(lines[0], " ")
 				return []model.Problem{{Code: "wildcard-search-domain", Host: host.Name, Summary: fmt.Sprintf("a `search` domain in its /etc/resolv.conf resolves names that don't exist (to %s): pods would get that address for names outside the cluster; remove the domain from `search`", address), Hint: ""}}

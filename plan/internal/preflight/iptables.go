@@ -64,6 +64,9 @@ func PolicyQueries() []fact.Query {
 func PolicyProblems(facts fact.Set) []model.Problem {
 	inv, host := &inventory.Inventory{Network: inventory.Network{Policies: true}}, inventory.Host{Roles: []string{inventory.RoleWorker}}
 	problems := CheckKernel(inv, host, model.Observation{Facts: facts})
+	if found, _ := facts.Module("ip_set"); found.Value == fact.Unlisted {
+		problems = append(problems, model.Problem{Code: "preflight-unknown", Summary: "it is unknown whether the kernel has the module ip_set"})
+	}
 	if lines, _ := facts.Condition(iptablesConditions()[0].Name); len(lines) > 0 {
 		problems = append(problems, checkIPTables(host, lines[0], facts.Host)...)
 	}

@@ -28,7 +28,8 @@ wanted=${wanted%% *}
 scratch=$(mktemp -d) || exit
 available=$(timeout 30 dnf -q --setopt=cachedir="$scratch" --setopt=logdir="$scratch" repoquery --qf '%{name}-%{version}-%{release}.%{arch}' "${wanted%-*-*}" | grep '^kernel')
 rm -r "$scratch"
-[ -z "$available" ] || echo "$available" | grep -qxF "$wanted" || echo "${wanted%-*-*}"`,
+[ -n "$available" ] || { echo "` + unknown + `the kernel packages (dnf lists none)"; exit; }
+echo "$available" | grep -qxF "$wanted" || echo "${wanted%-*-*}"`,
 		evaluate: func(_ *model.Index, host inventory.Host, lines []string, facts fact.Host) []model.Problem {
 			name := lines[0]
 			return []model.Problem{{Code: "package-unavailable", Host: host.Name, Summary: fmt.Sprintf("its repositories have no %s for the running kernel %s", name, facts.Kernel),

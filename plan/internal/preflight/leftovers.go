@@ -128,7 +128,9 @@ for f in *; do [ -f "$f" ] && ! grep -q -E ` + controlPlanePod + ` "./$f" && pri
 			State:  "Docker runs its own containers on the host, and will share containerd with the cluster",
 			Remedy: "the containers keep running; the plan reports how many there are",
 			on:     component.OnContainerd,
-			Script: beforeInstall + `[ -S /run/docker.sock ] && has docker && timeout 10 docker ps -q | grep -c .`,
+			Script: beforeInstall + `[ -S /run/docker.sock ] && has docker || exit
+running=$(timeout 10 docker ps -q) || { echo "` + unknown + `for running containers (Docker does not answer)"; exit; }
+echo "$running" | grep -c .`,
 			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 				return []model.Problem{{Code: "docker-shares-containerd", Host: host.Name, Summary: fmt.Sprintf("Docker runs %s here: containers keep running, and Docker will use the containerd that kinstall installs", containers(lines[0])), Hint: ""}}
 			},

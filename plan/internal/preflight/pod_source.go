@@ -14,6 +14,7 @@ import (
 type SourceTest struct {
 	From, To                    string
 	FromAddress, ToAddress, Pod netip.Addr
+	Unknown                     string // why the test has no result
 }
 
 // maxSourceTests limits the hosts that are tested. Hosts of one provider behave alike.
@@ -51,10 +52,14 @@ func SourceTests(p *model.Index, observed model.Observed) []SourceTest {
 	return SourceRing(senders)
 }
 
-const droppedSource = "dropped-source"
+const droppedSource, unknownSource = "dropped-source", "unknown-source"
 
-// RecordDropped stores that the test's packets were dropped.
+// RecordDropped stores that the test's packets were dropped, or why that is unknown.
 func (t SourceTest) RecordDropped(observed model.Observed) {
+	if t.Unknown != "" {
+		observed.Hosts[t.From].Facts.Put(fact.Key{Kind: fact.KindCondition, Name: unknownSource}, []string{t.Unknown})
+		return
+	}
 	observed.Hosts[t.From].Facts.Put(fact.Key{Kind: fact.KindCondition, Name: droppedSource}, []string{t.To})
 }
 

@@ -59,7 +59,7 @@ func HostRisks(p *model.Index, observed model.Observed, unreachable map[string]e
 			risks = append(risks, capacityRisks(host, observed.Hosts[name])...)
 		}
 	}
-	return append(risks, UntestedSystems(p, observed, unreachable)...)
+	return slices.Concat(risks, UntestedSystems(p, observed, unreachable), unchecked(p, observed))
 }
 
 // UntestedSystems warns once about each distribution and architecture that kinstall has not been
