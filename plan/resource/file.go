@@ -112,7 +112,7 @@ type File struct {
 // On returns the variant of the file for the host's distribution and drop-ins.
 func (f File) On(facts fact.Set) File {
 	if f.Import != nil && f.omitsImport(facts) {
-		f.Content, f.SHA256, f.Import = f.Import.Without, f.Import.WithoutSHA256, nil
+		f = f.withoutImport(facts)
 	}
 	if len(f.Elsewhere) == 0 {
 		return f

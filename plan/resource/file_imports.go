@@ -4,6 +4,8 @@ import (
 	"path"
 	"slices"
 
+	"github.com/Masterminds/semver/v3"
+
 	"github.com/kinstall/kinstall/plan/fact"
 )
 
@@ -46,6 +48,34 @@ type OptionalImport struct {
 	DropIns DropIns
 	// Without is the file's content without the import, and WithoutSHA256 is its digest.
 	Without, WithoutSHA256 string
+	// Ignoring is the content with an empty list of imports. It is set if the planned containerd
+	// would otherwise read the drop-ins.
+	Ignoring string
+}
+
+// ImportsByDefault reports whether a version of containerd reads its drop-ins if the file lists no
+// imports. 2.3.9 does and 2.4.3 does not; later releases are assumed to follow 2.3.9.
+func ImportsByDefault(version string) bool {
+	v, err := semver.NewVersion(version)
+	return err == nil && (v.GreaterThan(semver.MustParse("2.4.3")) || v.Major() == 2 && v.Minor() == 3 && v.Patch() >= 9)
+}
+
+// Active reports whether the host has drop-ins that its containerd reads without an import.
+func (d DropIns) Active(facts fact.Set, content []byte) bool {
+	installed, _ := recorded(facts, Artifact{Name: "containerd"}.ID())
+	files, _ := d.Files(facts)
+	settings := FormatTOML.decode(content)
+	return len(files) > 0 && settings != nil && settings["imports"] == nil && ImportsByDefault(installed.Version)
+}
+
+// withoutImport returns the file for a host whose drop-ins must stay inactive.
+func (f File) withoutImport(facts fact.Set) File {
+	optional := f.Import
+	f.Content, f.SHA256, f.Import = optional.Without, optional.WithoutSHA256, nil
+	if files, _ := optional.DropIns.Files(facts); len(files) > 0 && optional.Ignoring != "" {
+		f.Content, f.SHA256 = optional.Ignoring, ""
+	}
+	return f
 }
 
 // omitsImport reports whether a host gets the file without its optional import. kinstall keeps an
@@ -59,7 +89,7 @@ func (f File) omitsImport(facts fact.Set) bool {
 		return false
 	}
 	if written != "" { // otherwise the file and its drop-ins belong to another installation
-		if imported, _ := f.Import.DropIns.ImportedBy(f.Path, found.Content); imported {
+		if imported, _ := f.Import.DropIns.ImportedBy(f.Path, found.Content); imported || f.Import.DropIns.Active(facts, found.Content) {
 			return false
 		}
 	}

@@ -81,11 +81,14 @@ func (c *Compiler) containerdInputs(h inventory.Host) []resource.Input {
 
 // containerdConfig returns config.toml with the user's settings. The file imports the drop-ins,
 // unless the settings have their own list of imports. The import must be in the file: containerd
-// 2.2 and later print it as a default, but follow only the imports that a file lists.
+// 2.2 and later print it as a default, but most versions follow only the imports that a file lists.
 func (c *Compiler) containerdConfig(rendered []byte, settings map[string]any) resource.File {
 	f := NewFile(layout.ContainerdConfig, c.merged(rendered, settings, MergedTOML))
 	if _, listed := settings["imports"]; !listed {
 		optional := &resource.OptionalImport{DropIns: layout.ContainerdDropIns, Without: f.Content, WithoutSHA256: f.SHA256}
+		if resource.ImportsByDefault(c.Inventory.Runtime.Version) {
+			optional.Ignoring = string(c.merged(rendered, inventory.Merged(settings, map[string]any{"imports": []any{}}), MergedTOML))
+		}
 		settings = inventory.Merged(settings, map[string]any{"imports": []any{optional.DropIns.Pattern()}})
 		f = NewFile(layout.ContainerdConfig, c.merged(rendered, settings, MergedTOML))
 		f.Import = optional

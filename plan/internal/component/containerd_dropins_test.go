@@ -331,3 +331,19 @@ func TestDockerToleratesNvidiaCTK(t *testing.T) {
 		t.Error("another path is no drift")
 	}
 }
+
+func TestContainerdThatImportsByDefault(t *testing.T) {
+	for installed, active := range map[string]bool{"": false, "2.3.8": false, "2.3.9": true} {
+		h := newRuntimeHost(t, "single", nil)
+		h.p.Inventory.Runtime.Version = "2.3.9"
+		if h.p = plantest.Compile(t, h.p.Inventory); installed != "" {
+			h.installWithoutImports()
+			h.facts.Host.State.Resources[string(resource.Artifact{Name: layout.ReleaseContainerd}.ID())] = &fact.Record{Version: installed}
+		}
+		h.dropIn("old.toml", "version = 3\n")
+		h.apply()
+		if ignored := strings.Contains(h.unchanged(installed), "containerd ignores"); ignored == active || h.importsDropIns() != active || strings.Contains(h.content(), "imports = []") == active {
+			t.Errorf("after %q, the plan calls the drop-in ignored: %t\n%s", installed, ignored, h.content())
+		}
+	}
+}

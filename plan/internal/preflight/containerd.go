@@ -49,7 +49,7 @@ func checkContainerdImport(p *model.Index, host inventory.Host, o model.Observat
 	}
 	config, _ := containerdConfig(p, host)
 	imported, valid := containerdDropIns.ImportedBy(layout.ContainerdConfig, found.Content)
-	if imported || !valid || config.Import == nil || config.On(o.Facts).Digest() != config.Digest() {
+	if imported || !valid || containerdDropIns.Active(o.Facts, found.Content) || config.Import == nil || config.On(o.Facts).Digest() != config.Digest() {
 		return nil
 	}
 	return []model.Problem{{

@@ -12,6 +12,7 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 const (
@@ -101,8 +102,7 @@ type containerdFiles struct {
 	kept     leaves // the settings in the files of these patterns
 }
 
-// containerdFiles reads a configuration file. containerd follows only the imports that a file lists,
-// not those of its default configuration.
+// containerdFiles reads a configuration file, and the imports that the running containerd follows.
 func (c *converter) containerdFiles(n *node, main string) containerdFiles {
 	_, version := runtimeOf(n)
 	all, dropIns, files, keeps := leaves{}, leaves{}, []string{main}, true
@@ -113,7 +113,10 @@ func (c *converter) containerdFiles(n *node, main string) containerdFiles {
 		if !ok || !found && n.exists(files[i]) {
 			c.refuse(n, "Repair the file.", "%s is not a valid TOML file.", files[i])
 		}
-		imports, _ := config["imports"].([]any)
+		imports, listed := config["imports"].([]any)
+		if i == 0 && !listed && resource.ImportsByDefault(version) {
+			imports = []any{dropInPattern}
+		}
 		for _, pattern := range imports {
 			absolute := beside(files[i], fmt.Sprint(pattern))
 			if i == 0 && absolute != main {
