@@ -1,6 +1,8 @@
 transaction() { { echo "*$table"; cat; echo COMMIT; } | "$program-restore" -w --noflush; }
 remove_chains() {
-	for program in iptables ip6tables; do
+	# kube-router's image may use the nft backend, although the host uses the legacy one.
+	for program in iptables ip6tables iptables-nft ip6tables-nft; do
+		case $program:$(iptables -V 2>/dev/null) in *legacy*) ;; *-nft:*) continue ;; esac
 		saved=$("$program-save" 2>/dev/null) || saved=${saved:+"$saved$nl# The rest is incompatible"}
 		for table in $(printf '%s\n' "$saved" | sed -n 's/^\*//p'); do
 			section=$(printf '%s\n' "$saved" | sed -n "/^\*$table\$/,/^COMMIT/p")
@@ -14,7 +16,7 @@ remove_chains() {
 		done
 		printf '%s\n' "$saved" | grep '^# .* is incompatible' >/dev/null || continue
 		# An unreadable table is harmless if nft shows that it has none of the chains.
-		if listed=$(nft list chains "${program%tables}" 2>/dev/null); then
+		if listed=$(nft list chains "${program%tables*}" 2>/dev/null); then
 			printf '%s\n' "$listed" | grep -E "chain ($1)-" >/dev/null || continue
 		fi
 		echo "$program-save can't read all rules, so the cluster's rules may remain: reboot the host, and run the command again" >&2
