@@ -224,6 +224,15 @@ func TestRebootQuery(t *testing.T) {
 	restarting := func(script string) func() { return func() { h.program(t, "needs-restarting", script) } }
 	file := func(path, content string) func() { return func() { h.create(t, path, content) } }
 	record := fact.RebootRecord{Stage: fact.RebootBegun, Run: time.Date(2026, 6, 1, 0, 0, 0, 0, time.UTC), BootID: "boot"}
+	process := func(pid, root, mapped string) func() {
+		return func() {
+			h.create(t, "/processes/"+pid+"/maps", "7f00-7f01 r-xp 00026000 fe:00 1234       "+mapped+"\n")
+			h.create(t, "/processes/"+pid+"/comm", "sshd\n")
+			if err := os.Symlink(root, h.path("/processes/"+pid+"/root")); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
 	const kernel = "kernel 6.1.0-10-amd64 is installed, and 6.1.0-9-amd64 is running"
 	for i, c := range []struct {
 		change func()
@@ -235,6 +244,10 @@ func TestRebootQuery(t *testing.T) {
 		{restarting("exit 0"), fact.Reboot{}},
 		{file("/boot/vmlinuz-6.1.0-9-amd64", ""), fact.Reboot{}},
 		{file("/boot/vmlinuz-0-rescue-1234", ""), fact.Reboot{}},
+		{process("1", "/", "/usr/lib/libssl.so.3"), fact.Reboot{}},
+		{process("2", t.TempDir(), "/usr/lib/libssl.so.3 (deleted)"), fact.Reboot{}},
+		{process("3", "/", "/usr/local/bin/containerd-shim-runc-v2 (deleted)"), fact.Reboot{}},
+		{process("4", "/", "/usr/lib/libssl.so.3 (deleted)"), fact.Reboot{Required: "sshd uses the replaced /usr/lib/libssl.so.3"}},
 		{file("/boot/vmlinuz-6.1.0-10-amd64", ""), fact.Reboot{Required: kernel}},
 		{file(fact.RebootPath, "garbage\n"), fact.Reboot{Required: kernel}},
 		{file(fact.RebootPath, string(record.Format())), fact.Reboot{Required: kernel, Record: record}},
@@ -242,7 +255,7 @@ func TestRebootQuery(t *testing.T) {
 	} {
 		c.change()
 		q := fact.RebootQuery()
-		q.Args[1], q.Args[2] = h.path(q.Args[1]), h.path(q.Args[2])
+		q.Args[1], q.Args[2], q.Args[3] = h.path(q.Args[1]), h.path(q.Args[2]), h.path("/processes")
 		facts, _, err := f.Machines["shaolin"].Ask(t.Context(), []fact.Query{q})
 		if err != nil {
 			t.Fatal(err)

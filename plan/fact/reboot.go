@@ -51,7 +51,7 @@ type Reboot struct {
 // RebootQuery returns the query for whether a host needs a reboot, and for its RebootRecord. It can
 // take seconds on a host with dnf.
 func RebootQuery() Query {
-	return Query{Kind: KindCondition, Name: "reboot", Script: rebootScript, Args: []string{RebootPath, "/run/reboot-required", "/boot"}}
+	return Query{Kind: KindCondition, Name: "reboot", Script: rebootScript, Args: []string{RebootPath, "/run/reboot-required", "/boot", "/proc"}}
 }
 
 // rebootScript counts a newer kernel only if it was installed since the host booted. The boot
@@ -69,7 +69,7 @@ func (s Set) Reboot() (Reboot, error) {
 	for _, line := range lines {
 		switch kind, text, _ := strings.Cut(line, " "); kind {
 		case "required":
-			found.Required = text
+			found.Required, found.Unknown = text, ""
 		case "unknown":
 			found.Unknown = text
 		case "record":

@@ -149,7 +149,7 @@ func TestRebootSteps(t *testing.T) {
 			"etcd":           r.Member == h.Has("etcd") && checks(resource.CheckEtcd) == h.Has("etcd"),
 			"the API server": checks(resource.CheckAPIServer) == master && (len(rollout.Drains) == 2) == master,
 			"the VIP":        r.VIP.IsValid() == balancer && waits(resource.CheckVirtualAddressWithout) == balancer,
-			"held packages":  slices.Contains(r.Held, "keepalived") == balancer && !slices.Contains(r.Held, "iptables") && !slices.Contains(r.Held, "openssl"),
+			"held packages":  len(r.Held) == 0,
 		} {
 			if !holds {
 				t.Errorf("%s: wrong for %s: %+v, %+v", h.Name, what, r, rollout)

@@ -184,8 +184,9 @@ func (b *builder) podCheck(h inventory.Host, batch []string) *resource.Gate {
 	return g
 }
 
-// servingGroups are the rolling update groups whose services can come from a package.
-var servingGroups = []string{model.GroupEtcdProxies, model.GroupBalancers, model.GroupLocalBalancers, model.GroupVirtualIP, model.GroupNetworks, model.GroupControlPlaneRuntimes, model.GroupWorkerRuntimes}
+// servingGroups are the rolling update groups whose packages are held back. The load balancers are not
+// among them: no package restarts kinstall's own units, and a host gives up the VIP first.
+var servingGroups = []string{model.GroupNetworks, model.GroupControlPlaneRuntimes, model.GroupWorkerRuntimes}
 
 // heldPackages returns the packages whose upgrade would restart one of the cluster's services on a host.
 func (b *builder) heldPackages(host string) []string {
@@ -234,9 +235,10 @@ func (b *builder) fields(host string, r resource.Reboot, rollout model.Rollout) 
 	node, _ := b.Observed.Cluster.Node(host)
 	stays := node.Unschedulable && node.Cordon != resource.CordonForTurn
 	add(&first, rollout.Evacuate != "", "drain")
+	add(&first, r.VIP.IsValid() && !r.Finish && r.Upgrade, "release the VIP")
 	add(&first, r.Upgrade, "upgrade packages")
 	add(&first, rollout.Batch != nil && !r.Finish, "leave Services")
-	add(&first, r.VIP.IsValid() && !r.Finish, "release the VIP")
+	add(&first, r.VIP.IsValid() && !r.Finish && !r.Upgrade, "release the VIP")
 	add(&first, r.Member && !r.Finish, "transfer etcd leadership")
 	add(&then, true, "check services")
 	add(&then, r.Pods != nil, "start a pod")

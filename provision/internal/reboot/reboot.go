@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
@@ -163,6 +162,10 @@ func (ap *Appliers) prepareReboot(ctx context.Context, t *step.Task, r resource.
 		}
 	}
 	if r.Upgrade {
+		// The packages restart the load balancer and keepalived. A returning host does not take the VIP back.
+		if err := errors.Join(ap.releaseVIP(ctx, t, r), startKeepalived(ctx, t, r)); err != nil {
+			return false, err
+		}
 		if err := ap.UpgradePackages(ctx, t, r.Held); err != nil {
 			return false, err
 		}
@@ -229,15 +232,8 @@ func (ap *Appliers) handOver(ctx context.Context, t *step.Task, r resource.Reboo
 		// An error is harmless: clients then fail over to another server, as they do in an outage.
 		_ = drain.Reconfigure(ctx, ap.Fleet, d, []byte(d.File.Content), d.Without)
 	}
-	if r.VIP.IsValid() {
-		t.Report("releasing the VIP")
-		if err := t.Machine.Script(ctx, "release the VIP", releaseVIPScript(r.VIP)); err != nil {
-			return err
-		}
-		moved := resource.Gate{Check: resource.Check{Kind: resource.CheckVirtualAddress}}
-		if err := ap.Checks.WaitBeforeChange(ctx, plan.Rollout{Before: []resource.Gate{moved}}, t.Report); err != nil {
-			return &othersUnhealthyError{err}
-		}
+	if err := ap.releaseVIP(ctx, t, r); err != nil {
+		return err
 	}
 	if !r.Member {
 		return nil
@@ -254,10 +250,7 @@ func (ap *Appliers) handOver(ctx context.Context, t *step.Task, r resource.Reboo
 
 // returnToService undoes the cordon and handOver. It also undoes those of an interrupted run.
 func (ap *Appliers) returnToService(ctx context.Context, t *step.Task, r resource.Reboot) error {
-	var errs []error
-	if r.VIP.IsValid() {
-		errs = append(errs, t.Machine.Script(ctx, "start keepalived", "systemctl start -- "+shell.Quote(plan.KeepalivedUnit)+"\n"))
-	}
+	errs := []error{startKeepalived(ctx, t, r)}
 	for _, d := range t.Step.Rollout.Drains {
 		// If the file has other content, handOver has not changed it.
 		if err := drain.Reconfigure(ctx, ap.Fleet, d, d.Without, []byte(d.File.Content)); err == nil {
@@ -286,29 +279,6 @@ func (ap *Appliers) recordReload(ctx context.Context, d plan.Drain) error {
 	record.Started = now.Identity[process]
 	m.State.Put(unit.ID(), record)
 	return m.Flush(ctx)
-}
-
-// releaseVIPScript returns a script that stops keepalived, so that another host takes the VIP.
-//
-// Open connections break when the VIP moves. The script therefore drops new connections for a
-// second first, which lets short requests finish. Clients repeat a dropped SYN, and then reach the
-// new host. A host without nft and iptables skips this part.
-func releaseVIPScript(vip netip.Addr) string {
-	family, iptables := "ip", "iptables"
-	if vip.Is6() {
-		family, iptables = "ip6", "ip6tables"
-	}
-	return fmt.Sprintf(`rule() { %[3]s -w "$1" INPUT -d %[1]s -p tcp --syn -j DROP; }
-if [ -n "$(ip -o addr show to %[1]s)" ]; then
-	trap '{ nft delete table inet kinstall-reboot || rule -D || true; } 2>/dev/null' EXIT
-	{
-		nft 'add table inet kinstall-reboot; add chain inet kinstall-reboot input { type filter hook input priority -10; }; add rule inet kinstall-reboot input %[2]s daddr %[1]s tcp flags & (syn | ack) == syn drop' ||
-			rule -I || true
-	} 2>/dev/null
-	sleep 1
-fi
-systemctl stop -- %[4]s
-`, vip, family, iptables, shell.Quote(plan.KeepalivedUnit))
 }
 
 // rebootOf returns how to reboot a host. A node's containers are stopped first, because systemd
