@@ -51,7 +51,7 @@ func (r *rules) singleEndpoint() {
 			r.Report(problem.SinglePoint.At(at, "If %s fails, users of the endpoint %q can't reach the API.", h.called(), c.Endpoint).
 				Advise("Use your own load balancer, or a DNS name with the addresses of all control-plane nodes, and add it to cert_sans. Or remove endpoint, and use the kubeconfig's context of another control-plane node after a failure."))
 		}
-	case !r.inv.Balances(h.Name) || c.Endpoint.Port != lb.Port:
+	case !r.inv.Balances(h.Name) || c.Endpoint.Port != lb.ListenPort():
 		// The endpoint is a single API server, and endpointListens has already warned about that.
 	case lb.VirtualAddress.IsValid():
 		r.Report(problem.SinglePoint.At(at, lost+"the endpoint points to that host instead of the virtual IP.", h.called()).

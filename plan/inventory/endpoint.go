@@ -149,7 +149,7 @@ func (r *rules) endpointListens(balancers, masters []*hostDecl) bool {
 	h := r.hosts[i]
 	balanced, master := slices.ContainsFunc(balancers, leads), slices.ContainsFunc(masters, leads)
 	switch {
-	case balanced && e.Port == r.inv.LoadBalancer.Port:
+	case balanced && e.Port == r.inv.LoadBalancer.ListenPort():
 		return true
 	case master && e.Port == APIPort:
 		if len(masters) > 1 && !r.inv.BalancesLocally() {
@@ -218,7 +218,7 @@ func (r *rules) endpointFree() bool {
 // endpointResolves checks an endpoint name that kinstall can't add to /etc/hosts, because it has no
 // address for the name. Hosts must then resolve the name through DNS. The function rejects names
 // that only the cluster DNS knows, such as kubernetes.default.svc. It assumes that other names
-// resolve; endpointCovered checks that they are in cert_sans.
+// resolve.
 func (r *rules) endpointResolves(masters []*hostDecl) bool {
 	c := &r.inv.Cluster
 	if c.Endpoint.Address.IsValid() || !r.Good(&c.Domain) {

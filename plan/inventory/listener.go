@@ -95,7 +95,7 @@ func (r *rules) listenerPort(l *Listener, ports map[int]*Listener) {
 		return
 	}
 	ports[l.Port] = l
-	if r.Good(&lb.Port) && l.Port == lb.Port {
+	if r.Good(&lb.Port) && (l.Port == lb.Port || l.Port == lb.ListenPort()) {
 		r.Report(problem.PortConflict.At(at, "Port %d is already the load balancer's port for the API%s.", l.Port, r.Elsewhere(&lb.Port)))
 		return
 	}

@@ -49,6 +49,16 @@ type LoadBalancer struct {
 	// RouterID is VRRP's virtual router ID (1 to 255), which must be unique in the hosts' local
 	// network. The default is the last byte of the VIP.
 	RouterID int
+	// Redirected is true if Port is the API servers' own. The hosts then redirect the VIP's port to ListenPort.
+	Redirected bool `json:",omitempty"`
+}
+
+// ListenPort returns the port on which the load balancer's process listens.
+func (lb *LoadBalancer) ListenPort() int {
+	if lb.Redirected {
+		return 8443
+	}
+	return lb.Port
 }
 
 // Balances reports whether the host runs a load balancer for other hosts.
@@ -76,7 +86,7 @@ func loadBalancerBlock() *schema.Block {
 				Doc:     "Hosts that run the load balancer. Unless you set cluster.endpoint, clients connect to vip, or to the first host if there is no vip. The first host has the highest priority for the vip.",
 				Example: `["emei"]`},
 			{Name: "port", Kind: schema.Port(), Fallback: `8443`, Labels: sharedBalancers(),
-				Doc: "The port for the API. On a control-plane node it can't be 6443, which the API server uses."},
+				Doc: "The port for the API. On control-plane nodes, 6443 needs a `vip`. The load balancer then listens on 8443, and iptables rules redirect the virtual IP's port 6443 to it."},
 			{Name: "port", Kind: schema.Port(), Fallback: `7443`, Labels: []string{BalancerLocal},
 				Doc: "The port for the API, on 127.0.0.1 of each node."},
 			{Name: "weights", Kind: weights(), Labels: installedBalancers(),
@@ -183,8 +193,9 @@ func (r *rules) balancerPort(h *hostDecl) bool {
 	if !r.Good(&lb.Port, &h.Roles, &h.SSH.Port) {
 		return true
 	}
-	if by := takenPorts(h)[lb.Port]; by != "" {
-		r.Report(problem.PortConflict.At(r.Subject(&lb.Port, lb), "Port %d of %s is used by %s.", lb.Port, h.called(), by))
+	lb.Redirected = lb.Redirected || lb.Port == APIPort && h.Has(RoleMaster) && r.IsSet(&lb.VirtualAddress)
+	if by := takenPorts(h)[lb.ListenPort()]; by != "" {
+		r.Report(problem.PortConflict.At(r.Subject(&lb.Port, lb), "Port %d of %s is used by %s.", lb.ListenPort(), h.called(), by))
 		return false
 	}
 	return true

@@ -39,7 +39,7 @@ func (r *rules) endpointCovered(masters []*hostDecl) {
 //   - h's name and addresses;
 //   - the in-cluster names of the API, and the first address of each service network;
 //   - the load balancer's hosts and VIP, or LocalAddress for the kind local;
-//   - the endpoint's name, if kinstall adds it to /etc/hosts;
+//   - the endpoint's name;
 //   - cluster.cert_sans.
 //
 // Validation checks the endpoint against the same list.
@@ -79,6 +79,9 @@ func (inv *Inventory) APIServerSANs(h Host) (names []string, addresses []netip.A
 	}
 	for _, san := range c.CertSANs {
 		add(san)
+	}
+	if c.Endpoint.Host != "" && !c.Endpoint.Address.IsValid() && !covers(names, addresses, c.Endpoint.Host) {
+		add(c.Endpoint.Host)
 	}
 	slices.Sort(names)
 	slices.SortFunc(addresses, netip.Addr.Compare)

@@ -177,7 +177,7 @@ func (c *Compiler) loadBalancer(h inventory.Host) {
 	var packages []model.StepID
 	unit := resource.Unit{Name: b.Unit, Idle: b.idle, BeforeStart: b.beforeStart, Allowed: resource.Allowed{Booleans: b.allowed}}
 	if b.webServer {
-		unit.Allowed.Ports = []int{c.Inventory.LoadBalancer.Port}
+		unit.Allowed.Ports = []int{c.Inventory.LoadBalancer.ListenPort()}
 		for _, l := range c.Inventory.LoadBalancer.Listeners {
 			unit.Allowed.Ports = append(unit.Allowed.Ports, l.Port)
 		}
@@ -228,7 +228,7 @@ func (c *Compiler) loadBalancer(h inventory.Host) {
 func (c *Compiler) upstream(b BalancerKind, h inventory.Host) upstream {
 	inv := c.Inventory
 	lb := inv.LoadBalancer
-	data := upstream{failover: newFailover(lb.Port, CheckInterval(inv), serverGrace, serverHold), Timeout: duration(lb.Timeout)}
+	data := upstream{failover: newFailover(lb.ListenPort(), CheckInterval(inv), serverGrace, serverHold), Timeout: duration(lb.Timeout)}
 	data.CAFile, data.Ready, data.Neighbors = layout.HAProxyCAFile, "200", c.neighbors(h)
 	if !anonymousAsk(inv) {
 		data.Ready = "401" // without anonymous access, the API server answers every health check with 401
@@ -238,7 +238,7 @@ func (c *Compiler) upstream(b BalancerKind, h inventory.Host) upstream {
 	}
 	slices.SortFunc(data.Servers, func(a, b upstreamServer) int { return strings.Compare(a.Name, b.Name) })
 	if b.Local {
-		data.Listen = []upstreamListen{{inventory.LocalAddress, lb.Port}}
+		data.Listen = []upstreamListen{{inventory.LocalAddress, lb.ListenPort()}}
 		return data
 	}
 	endpoint := inv.Cluster.Endpoint.Address
@@ -249,7 +249,7 @@ func (c *Compiler) upstream(b BalancerKind, h inventory.Host) upstream {
 		}
 		return []upstreamListen{{"", port}, {"::", port}}
 	}
-	data.Listen = listen(lb.Port)
+	data.Listen = listen(lb.ListenPort())
 	for _, l := range lb.Listeners {
 		data.Services = append(data.Services, service{l.Name, listen(l.Port), c.targets(l)})
 	}
@@ -292,7 +292,7 @@ func (c *Compiler) server(h inventory.Host) string {
 	case h.Has(inventory.RoleMaster):
 		return HostPort(h.Address, layout.APIServerPort)
 	case c.Inventory.BalancesLocally():
-		return net.JoinHostPort(inventory.LocalAddress, strconv.Itoa(c.Inventory.LoadBalancer.Port))
+		return net.JoinHostPort(inventory.LocalAddress, strconv.Itoa(c.Inventory.LoadBalancer.ListenPort()))
 	}
 	return c.Inventory.Cluster.Endpoint.String()
 }

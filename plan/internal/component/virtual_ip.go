@@ -3,6 +3,7 @@ package component
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/kinstall/kinstall/plan/internal/layout"
@@ -38,8 +39,8 @@ func (c *Compiler) virtualAddress(h inventory.Host, b BalancerKind) {
 	slices.Sort(peers)
 
 	script := c.script(h.Name, layout.KeepalivedScript, map[string]any{
-		"Own": h.Address.String(), "InterfaceFile": layout.KeepalivedInterface,
-		"Port": lb.Port, "HAProxy": b.Kind == inventory.BalancerHAProxy, "StateAddress": layout.ProxyStateAddress,
+		"Own": h.Address.String(), "InterfaceFile": layout.KeepalivedInterface, "Rules": redirects(lb),
+		"Port": lb.ListenPort(), "HAProxy": b.Kind == inventory.BalancerHAProxy, "StateAddress": layout.ProxyStateAddress,
 	})
 	dropIn := c.dropIn(h.Name, layout.KeepalivedUnit, "kinstall.conf", "keepalived.conf", map[string]any{"Script": layout.KeepalivedScript})
 
@@ -65,8 +66,26 @@ func (c *Compiler) virtualAddress(h inventory.Host, b BalancerKind) {
 	config.Test, config.Packages = resource.KeepalivedTest, []string{"keepalived"} // RHEL's package installs a sample file at this path
 	c.place(h.Name, config, before...)
 	inputs, reload = append(inputs, config), append(reload, config.ID())
+	var redirected []model.StepID
+	for _, rule := range redirects(lb) {
+		redirected = append(redirected, c.Add(h.Name, rule, c.packages(h.Name, "iptables"), model.IDOf(h.Name, resource.Unit{Name: b.Unit})))
+	}
 	c.addService(h.Name, resource.Unit{Name: layout.KeepalivedUnit, Inputs: inputs, ReloadOn: reload, Allowed: resource.Allowed{Booleans: []string{"keepalived_connect_any"}}},
-		c.virtualAddressRollout(h), model.InputSteps(h.Name, inputs), model.IDOf(h.Name, resource.Unit{Name: b.Unit}))
+		c.virtualAddressRollout(h), model.InputSteps(h.Name, inputs), model.IDOf(h.Name, resource.Unit{Name: b.Unit}), redirected)
+}
+
+// redirects returns the rules that send the virtual IP's port 6443 to the load balancer. If they are
+// lost, the host's own API server answers instead. keepalived's script adds them at each boot.
+func redirects(lb *inventory.LoadBalancer) (rules []resource.FirewallRule) {
+	if !lb.Redirected {
+		return nil
+	}
+	for _, chain := range []string{"PREROUTING", "OUTPUT"} {
+		rules = append(rules, resource.FirewallRule{Table: "nat", Chain: chain, Rule: []string{
+			"-d", lb.VirtualAddress.String(), "-p", "tcp", "--dport", strconv.Itoa(lb.Port), "-j", "DNAT", "--to-destination", HostPort(lb.VirtualAddress, lb.ListenPort()),
+		}})
+	}
+	return rules
 }
 
 // neighbors returns the other load balancers and API servers, if a host can hold the virtual IP.
@@ -84,7 +103,7 @@ func (c *Compiler) neighbors(h inventory.Host) []upstreamServer {
 		switch {
 		case other.Name == h.Name:
 		case inv.Balances(other.Name):
-			all = append(all, upstreamServer{Name: other.Name, Address: HostPort(other.Address, inv.LoadBalancer.Port)})
+			all = append(all, upstreamServer{Name: other.Name, Address: HostPort(other.Address, inv.LoadBalancer.ListenPort())})
 		case other.Has(inventory.RoleMaster):
 			all = append(all, upstreamServer{Name: other.Name, Address: HostPort(other.Address, layout.APIServerPort)})
 		}

@@ -332,7 +332,7 @@ func (w *World) holds(inv *inventory.Inventory, c resource.Check) bool {
 		}
 		if c.Host != "" {
 			at := w.Host(c.Host).Processes[balancer.Unit]
-			return w.Runs(c.Host, balancer.Unit) && (at.port == inv.LoadBalancer.Port || at.port == c.OldPort)
+			return w.Runs(c.Host, balancer.Unit) && (at.port == inv.LoadBalancer.ListenPort() || at.port == c.OldPort)
 		}
 		return slices.ContainsFunc(inv.LoadBalancer.Hosts, func(host string) bool { return w.Runs(host, balancer.Unit) })
 	case resource.CheckNode:

@@ -35,7 +35,7 @@ var componentPortNeeds = []portNeed{
 	{"etcd", always(layout.EtcdPeerPort), component.OnEtcd, component.OnEtcd},
 	{"etcd", always(layout.EtcdClientPort), component.OnEtcd, component.AnyOf(component.OnControlPlane, component.OnFlannelEtcd)},
 	{"the API server", always(layout.APIServerPort), component.OnControlPlane, dialsAPIServers},
-	{"the load balancer", func(inv *inventory.Inventory) int { return inv.LoadBalancer.Port }, onSharedBalancer, component.OnNodes},
+	{"the load balancer", func(inv *inventory.Inventory) int { return inv.LoadBalancer.ListenPort() }, onSharedBalancer, component.OnNodes},
 	{"the kubelet", always(layout.KubeletPort), component.OnNodes, component.OnControlPlane},
 }
 

@@ -84,7 +84,7 @@ func balancerPorts(need map[int]string, inv *inventory.Inventory, host inventory
 	if !ok || !b.On(inv, host) {
 		return
 	}
-	need[inv.LoadBalancer.Port] = "the load balancer"
+	need[inv.LoadBalancer.ListenPort()] = "the load balancer"
 	for _, l := range inv.LoadBalancer.Listeners {
 		need[l.Port] = fmt.Sprintf("the load balancer's listener %q", l.Name)
 	}

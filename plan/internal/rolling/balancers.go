@@ -17,7 +17,7 @@ func OldPort(v model.View, host string) int {
 	b, _ := component.BalancerOf(inv)
 	for _, f := range b.Files {
 		if found, err := v.Observed.Facts(host).File(f.Path); f.Upstream && err == nil {
-			if port := b.PortIn(found.Content); port != inv.LoadBalancer.Port {
+			if port := b.PortIn(found.Content); port != inv.LoadBalancer.ListenPort() {
 				return port
 			}
 		}

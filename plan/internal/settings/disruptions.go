@@ -33,7 +33,7 @@ func (c comparison) clusterDisruptions() []settingChange {
 			changes = append(changes, c.backupRetention(h.Name)...)
 		}
 		if c.inventory.Balances(h.Name) && rolling.OldPort(c.View, h.Name) != 0 {
-			changes = append(changes, settingChange{setting: "load_balancer.port", host: model.Cluster, current: strconv.Itoa(rolling.OldPort(c.View, h.Name)), wanted: strconv.Itoa(c.inventory.LoadBalancer.Port)})
+			changes = append(changes, settingChange{setting: "load_balancer.port", host: model.Cluster, current: strconv.Itoa(rolling.OldPort(c.View, h.Name)), wanted: strconv.Itoa(c.inventory.LoadBalancer.ListenPort())})
 		}
 		// Don't report the removal of CoreDNS with -limit, because such a plan deletes no
 		// Kubernetes objects.

@@ -25,7 +25,7 @@ func (e Cluster) tryEndpoint(ctx context.Context, c resource.Check) error {
 		}
 		return endpoint.Ready(ctx, nil)
 	}
-	ports := []int{e.Fleet.Inventory.LoadBalancer.Port}
+	ports := []int{e.Fleet.Inventory.LoadBalancer.ListenPort()}
 	if c.OldPort != 0 {
 		ports = append(ports, c.OldPort)
 	}

@@ -18,7 +18,17 @@ interface() {
 }
 
 case ${1-} in
+{{- if .Rules}}
+interface)
+	interface
+{{- range .Rules}}
+	set -- {{sh .Chain}}{{range .Rule}} {{sh .}}{{end}}
+	{{.Program}} -w -t nat -C "$@" 2>/dev/null || {{.Program}} -w -t nat -I "$@"
+{{- end}}
+	;;
+{{- else}}
 interface) interface ;;
+{{- end}}
 test)
 	interface
 	exec keepalived --config-test --log-console
