@@ -22,9 +22,9 @@ jobs:
       contents: read
       pull-requests: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: { fetch-depth: 2, persist-credentials: false }
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with: { go-version: stable, cache: false }
       - run: go install github.com/kinstall/kinstall/cmd/kinstall@latest # use the version of your own runners
       - run: | # HEAD merges the pull request into the base branch, which is HEAD^
@@ -41,14 +41,14 @@ jobs:
     if: github.event_name == 'push'
     runs-on: [self-hosted, kinstall]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: { fetch-depth: 0 }
       - run: |
           kinstall recover inventory.hcl
           kinstall plan inventory.hcl -out cluster.plan
           kinstall show cluster.plan -format markdown >> "$GITHUB_STEP_SUMMARY"
           kinstall show cluster.plan -format html > plan.html
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: plan
           path: |
@@ -61,9 +61,9 @@ jobs:
     environment: production # reviewers read the plan in the previous job's summary, and approve
     concurrency: cluster
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: { fetch-depth: 0 }
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with:
           name: plan
       - run: |
@@ -74,7 +74,7 @@ jobs:
     if: github.event_name == 'schedule'
     runs-on: [self-hosted, kinstall]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: { fetch-depth: 0 }
       - run: |
           kinstall recover inventory.hcl
