@@ -1,46 +1,75 @@
 package docs
 
 import (
+	"cmp"
+	"flag"
 	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 )
 
-// TestCodes checks that every problem, risk and finding has a code, and that troubleshooting.md
-// lists exactly these codes. CI jobs of users depend on them, so a listed code must not disappear.
+var update = flag.Bool("update", false, "rewrite docs/reference/codes.md")
+
+const codesHead = `# Codes of problems, risks and findings
+
+<!-- Written by the tests of docs (go test ./docs -update); don't edit. -->
+
+Follow the hint that kinstall prints with the message. A linked code has more advice in [Troubleshooting](../guides/troubleshooting.md). Codes don't change between releases, but messages do.
+
+The table shows one message for each code, with … in place of a value. A cell is empty if kinstall composes the message at run time.
+
+| code | message |
+|---|---|
+`
+
+// TestCodes checks that every problem, risk and finding has a code, and that codes.md lists exactly
+// these codes. CI jobs of users depend on them, so even -update does not remove a listed code.
 func TestCodes(t *testing.T) {
-	page, err := os.ReadFile("guides/troubleshooting.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	codes := codesIn(t, "../plan")
-	for code, place := range codes {
-		if !strings.Contains(string(page), "`"+code+"`") {
-			t.Errorf("%s: add the code %s to troubleshooting.md", place, code)
-		}
-	}
-	lists := regexp.MustCompile("(?m)^(?:\\| [a-z-]* ?\\|? ?|For these codes.*?: )?((?:`[a-z0-9]+(?:-[a-z0-9]+)+`(?:, )?)+)")
-	for _, list := range lists.FindAllStringSubmatch(string(page), -1) {
+	const path = "reference/codes.md"
+	page, guide, codes := read(t, path), read(t, "guides/troubleshooting.md"), codesIn(t, "../plan")
+	lists := regexp.MustCompile("(?m)^(?:\\| [a-z-]* ?\\|? ?\\[?)?((?:`[a-z0-9]+(?:-[a-z0-9]+)+`(?:, )?)+)")
+	for _, list := range lists.FindAllStringSubmatch(page+guide, -1) {
 		for code := range strings.SplitSeq(strings.ReplaceAll(list[1], "`", ""), ", ") {
 			if _, ok := codes[code]; !ok && code != "" {
-				t.Errorf("troubleshooting.md lists the code %s, which kinstall no longer reports", code)
+				t.Fatalf("codes.md or troubleshooting.md lists the code %s, which kinstall no longer reports", code)
 			}
 		}
 	}
+	want := codesHead
+	for _, code := range slices.Sorted(maps.Keys(codes)) {
+		want += fmt.Sprintf("| %s | %s |\n", linkToGuide(guide, "`"+code+"`"), strings.ReplaceAll(codes[code], "|", `\|`))
+	}
+	if *update {
+		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	} else if page != want {
+		t.Errorf("%s is outdated: run go test ./docs -update", path)
+	}
+}
+
+// linkToGuide links text to the first section of troubleshooting.md that contains it, if any.
+func linkToGuide(guide, text string) string {
+	for _, section := range strings.Split(guide, "\n## ")[1:] {
+		if title, body, _ := strings.Cut(section, "\n"); strings.Contains(body, text) {
+			return fmt.Sprintf("[%s](../guides/troubleshooting.md#%s)", text, anchorOf(title))
+		}
+	}
+	return text
 }
 
 // codesIn returns the strings that are used as a field Code, a constant Code… or a parameter code,
-// each with one position. It fails the test for a message that lacks the field.
-func codesIn(t *testing.T, root string) map[string]token.Position {
+// each with its first literal message, or "". It fails the test for a message that lacks the field.
+func codesIn(t *testing.T, root string) map[string]string {
 	files, packages := token.NewFileSet(), map[string][]*ast.File{}
 	err := filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") || strings.Contains(path, "/inventory/") || strings.Contains(path, "render") {
@@ -53,42 +82,81 @@ func codesIn(t *testing.T, root string) map[string]token.Position {
 	if err != nil {
 		t.Fatal(err)
 	}
-	codes := map[string]token.Position{}
-	add := func(e ast.Expr) {
-		if literal, ok := e.(*ast.BasicLit); ok {
-			code, _ := strconv.Unquote(literal.Value)
-			codes[code] = files.Position(e.Pos())
+	codes := map[string]string{}
+	named := map[string]string{}     // messages, by the name of their code's constant
+	constants := map[string]string{} // codes, by the name of their constant
+
+	locals := map[string]ast.Expr{} // the initial values of the current function's variables
+	add := func(code, summary ast.Expr) {
+		texts, key := named, lastName(code)
+		if _, ok := code.(*ast.BasicLit); ok {
+			texts, key = codes, wording(code)
 		}
+		texts[key] = cmp.Or(texts[key], template(cmp.Or(locals[fmt.Sprint(summary)], summary)))
 	}
-	for _, all := range packages {
-		takers := codeParameters(all)
-		for _, file := range all {
+	for _, dir := range slices.Sorted(maps.Keys(packages)) {
+		takers := codeParameters(packages[dir])
+		for _, file := range packages[dir] {
 			for node := range ast.Preorder(file) {
 				switch n := node.(type) {
+				case *ast.FuncDecl:
+					clear(locals)
+				case *ast.AssignStmt:
+					for i := 0; n.Tok == token.DEFINE && i < len(n.Rhs); i++ {
+						locals[lastName(n.Lhs[i])] = n.Rhs[i]
+					}
 				case *ast.CompositeLit:
 					if code := field(n, "Code"); code != nil {
-						add(code)
+						add(code, cmp.Or(field(n, "Summary"), field(n, "Text")))
 					} else if field(n, "Summary") != nil && (field(n, "Host") != nil || field(n, "Impact") != nil) {
 						t.Errorf("%s: the message has no code", files.Position(n.Pos()))
 					}
 				case *ast.ValueSpec:
-					if strings.HasPrefix(n.Names[0].Name, "Code") && len(n.Values) > 0 {
-						add(n.Values[0])
+					if strings.HasPrefix(n.Names[0].Name, "Code") && len(n.Values) > 0 && isCode(n.Values[0]) {
+						constants[n.Names[0].Name] = wording(n.Values[0])
 					}
 				case *ast.CallExpr:
-					if at, ok := takers[lastName(n.Fun)]; ok && at < len(n.Args) && isCode(n.Args[at]) {
-						add(n.Args[at])
+					args := arguments(n, takers[lastName(n.Fun)])
+					if code := args["code"]; isCode(code) || strings.HasPrefix(lastName(code), "Code") {
+						add(code, cmp.Or(args["summary"], args["text"], args["format"]))
 					}
 				}
 			}
 		}
 	}
+	for name, code := range constants {
+		codes[code] = cmp.Or(codes[code], named[name])
+	}
 	return codes
 }
 
-// codeParameters returns the position of the parameter "code", by the name of its function.
-func codeParameters(files []*ast.File) map[string]int {
-	takers := map[string]int{"DestructiveFor": 0}
+// gaps matches adjacent values, and the end of a message to which the caller appends a value.
+var gaps = regexp.MustCompile(`…( ?…)+|( )$`)
+
+// The function template returns a message with "…" for each value, or "" for a mere format.
+func template(e ast.Expr) string {
+	text := gaps.ReplaceAllString(wording(e), "${2}…")
+	switch {
+	case len(word.FindAllString(text, 2)) < 2:
+		return ""
+	case strings.HasPrefix(text, "but "):
+		return "… " + text
+	}
+	return text
+}
+
+// The function arguments returns a call's arguments by the names of their parameters.
+func arguments(call *ast.CallExpr, names []string) map[string]ast.Expr {
+	args := map[string]ast.Expr{}
+	for i := range min(len(names), len(call.Args)) {
+		args[names[i]] = call.Args[i]
+	}
+	return args
+}
+
+// codeParameters returns the parameter names of each function that has a parameter "code".
+func codeParameters(files []*ast.File) map[string][]string {
+	takers := map[string][]string{"DestructiveFor": {"code", "subjects", "impact", "format"}}
 	takes := func(name string, f *ast.FuncType) {
 		var names []string
 		for _, parameters := range f.Params.List {
@@ -96,8 +164,8 @@ func codeParameters(files []*ast.File) map[string]int {
 				names = append(names, parameter.Name)
 			}
 		}
-		if at := slices.Index(names, "code"); at >= 0 {
-			takers[name] = at
+		if slices.Contains(names, "code") {
+			takers[name] = names
 		}
 	}
 	for _, file := range files {

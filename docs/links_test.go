@@ -87,8 +87,7 @@ func anchorsOf(page string, anchors map[string]bool) {
 	for _, found := range heading.FindAllStringSubmatch(fenced.ReplaceAllString(page, ""), -1) {
 		name := found[2]
 		if name == "" {
-			title := linked.ReplaceAllString(found[1], "]")
-			name = strings.ReplaceAll(dropped.ReplaceAllString(strings.ToLower(title), ""), " ", "-")
+			name = anchorOf(linked.ReplaceAllString(found[1], "]"))
 		}
 		again := name
 		for i := 1; anchors[again]; i++ {
@@ -96,6 +95,10 @@ func anchorsOf(page string, anchors map[string]bool) {
 		}
 		anchors[again] = true
 	}
+}
+
+func anchorOf(title string) string {
+	return strings.ReplaceAll(dropped.ReplaceAllString(strings.ToLower(title), ""), " ", "-")
 }
 
 func read(t *testing.T, path string) string {
