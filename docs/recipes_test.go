@@ -20,7 +20,7 @@ var secretValues = map[string][]string{
 }
 
 // TestRecipes checks each add-on recipe in guides/addon-recipes.md. The recipe must be valid when
-// it is added to an inventory, and must state how thoroughly it was tested.
+// it is added to an inventory, and limitations.md must state how thoroughly it was tested.
 func TestRecipes(t *testing.T) {
 	page, err := os.ReadFile("guides/addon-recipes.md")
 	if err != nil {
@@ -34,8 +34,8 @@ func TestRecipes(t *testing.T) {
 	for _, recipe := range strings.Split(string(page), "\n## ")[1:] {
 		title, _, _ := strings.Cut(recipe, "\n")
 		t.Run(title, func(t *testing.T) {
-			if !strings.Contains(recipe, "\nTested: ") {
-				t.Error(`the recipe has no line "Tested: …"`)
+			if !strings.Contains(read(t, "getting-started/limitations.md"), "addon-recipes.md#"+anchorOf(title)+")") {
+				t.Error("limitations.md does not state how far the recipe was tested")
 			}
 			blocks := hclBlock.FindAllStringSubmatch(recipe, -1)
 			if len(blocks) != 1 {
