@@ -49,9 +49,9 @@ func (w *world) briefly(t *testing.T, command string, wanted ...string) string {
 	}
 	r := w.mustRun(t, append(strings.Fields(command), w.inventory)...)
 	said := r.stdout + r.stderr
-	counted := said
-	if command == "apply -yes" { // without the diffs that follow from the edit
-		counted = regexp.MustCompile(`(?ms)^# (workstation|host \S+ \([0-9.]+\))$.*?[^@]\n\n`).ReplaceAllString(said, "")
+	counted := regexp.MustCompile(`(?m)^.*(  … |] done: ).*\n`).ReplaceAllString(said, "") // a slow machine reports more waits
+	if command == "apply -yes" {                                                           // without the diffs that follow from the edit
+		counted = regexp.MustCompile(`(?ms)^# (workstation|host \S+ \([0-9.]+\))$.*?[^@]\n\n`).ReplaceAllString(counted, "")
 	}
 	if t.Logf("%s: %d lines, %s", command, strings.Count(said, "\n"), r); strings.Count(counted, "\n") > mostLines {
 		t.Errorf("%s prints more than %d lines", command, mostLines)
@@ -71,9 +71,11 @@ dns {`)
 		w.shell(t, `mkdir -p shop/templates; printf 'apiVersion: v2\nname: shop\nversion: 1.0.0\n' >shop/Chart.yaml
 object() { printf -- '---\napiVersion: %s\nkind: %s\nmetadata: {name: %s, namespace: default}\n' "$@"; }
 binding() { object rbac.authorization.k8s.io/v1 RoleBinding $1; printf 'roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: edit}\nsubjects: [{kind: User, name: carol}]\n'; }
+token() { object v1 Secret "$1, annotations: {kubernetes.io/service-account.name: default}"; echo 'type: kubernetes.io/service-account-token'; }
+cp -r shop stays; { token stays; binding stays; } >stays/templates/old.yaml; object v1 ConfigMap stays >stays/templates/all.yaml
 { object v1 Secret orders; binding shop; } >shop/templates/all.yaml
-{ object v1 Secret notes; binding tenant; } >tenant.yaml; binding theirs >theirs.yaml`)
-		w.edit(t, "dns {", addons+"dns {")
+{ object v1 Secret notes; token tenant; binding tenant; } >tenant.yaml; binding theirs >theirs.yaml`)
+		w.edit(t, "dns {", addons+"addon \"stays\" { chart = \"stays\" }\ndns {")
 		w.apply(t)
 		w.shell(t, "for name in ben anna; do KUBECONFIG=team kinstall kubeconfig -merge -admin $name "+inventory+"; done; kinstall backup -clear -out old.backup "+inventory)
 		holds := func(objects string, benHasAccess bool) {
@@ -87,7 +89,8 @@ binding() { object rbac.authorization.k8s.io/v1 RoleBinding $1; printf 'roleRef:
 				t.Errorf("the cluster has %q, want %q", got, objects)
 			}
 		}
-		holds("notes orders shop tenant theirs", true)
+		holds("notes orders stays tenant shop stays tenant theirs", true)
+		w.shell(t, "rm stays/templates/old.yaml")
 		w.edit(t, addons, "removed \"theirs\" {}\n")
 		w.edit(t, `, "ben"`, "")
 		w.apply(t)
@@ -151,6 +154,17 @@ until grep -q 's] .* etcd-restore ' log; do kill -0 $! || { cat log; exit 1; }; 
 		w.edit(t, `, kunlun = "22"`, "")
 		if said := w.briefly(t, "apply -yes", "kube-proxy may restart"); strings.Contains(said, "may not have reconnected") {
 			t.Error("the removal waits on a timer")
+		}
+	})
+	t.Run("a restore keeps a forgotten host out", func(t *testing.T) {
+		w.shell(t, "kinstall backup -clear -out with-worker.backup "+inventory)
+		w.mustKubectl(t, "delete", "deployments,cronjobs", "--all")
+		w.ssh(t, "huashan", "systemctl stop kubelet")
+		w.edit(t, `huashan = "21"`, "")
+		w.apply(t, "-forget", "huashan")
+		w.mustRun(t, "restore", "-yes", "-clear", w.inventory, "with-worker.backup")
+		if got := w.mustKubectl(t, "get", "nodes,validatingadmissionpolicies", "-o", "jsonpath={.items[*].metadata.name}"); got != "shaolin kinstall-forgotten-huashan" {
+			t.Errorf("the nodes and policies: %s", got)
 		}
 	})
 	t.Run("reset", func(t *testing.T) { w.briefly(t, "reset -confirm wuxia") })

@@ -4,7 +4,9 @@ import (
 	"context"
 	"slices"
 	"strconv"
+	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -21,7 +23,7 @@ import (
 type Applied struct {
 	Objects  []resource.Object  // without manifests
 	Releases []resource.Release // those whose last revision is kinstall's
-	Foreign  []resource.ID      // the objects and releases that have another owner
+	Foreign  []resource.ID      // the objects and releases that have another owner, and the policies of forgotten nodes
 	Unread   []string           // the kinds that could not be listed
 }
 
@@ -96,10 +98,26 @@ func (a *Applied) add(meta metav1.ObjectMeta, kind schema.GroupVersionKind) {
 		a.Foreign = append(a.Foreign, id)
 	}
 	switch o := (resource.Object{APIVersion: live.GetAPIVersion(), Kind: kind.Kind, Namespace: meta.Namespace, Name: meta.Name}); {
+	case ForgottenNode(o) != "":
+		a.Foreign = append(a.Foreign, o.ID())
 	case meta.Annotations[resource.AppliedAnnotation] == "", revisionOf(meta) > 0:
 	case appliedBy(live, FieldManager) && tool == "":
 		a.Objects = append(a.Objects, o)
 	case len(meta.OwnerReferences) == 0: // a controller copies annotations
 		a.Foreign = append(a.Foreign, o.ID())
 	}
+}
+
+// IsToken reports whether a Secret is a login for the API.
+func IsToken(secret *unstructured.Unstructured) bool {
+	return secret.Object["type"] == string(corev1.SecretTypeServiceAccountToken) || secret.Object["type"] == string(corev1.SecretTypeBootstrapToken)
+}
+
+// GrantsAccess reports whether an object is a binding or a token. A Secret that can't be read is neither.
+func (c *Client) GrantsAccess(ctx context.Context, o resource.Object) bool {
+	if o.Kind != "Secret" {
+		return o.Group() == "rbac.authorization.k8s.io" && strings.HasSuffix(o.Kind, "Binding")
+	}
+	_, live, _ := c.resolve(ctx, o.ID())
+	return live != nil && IsToken(live)
 }

@@ -3,12 +3,15 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	admissionv1 "k8s.io/api/admissionregistration/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/dynamic"
+
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // forgottenPrefix starts the name of the admission policy, and of its binding, that keeps a
@@ -18,6 +21,14 @@ const forgottenPrefix = "kinstall-forgotten-"
 func (c *Client) admissionPolicies() (policies, bindings dynamic.ResourceInterface) {
 	version := admissionv1.SchemeGroupVersion
 	return c.dynamic.Resource(version.WithResource("validatingadmissionpolicies")), c.dynamic.Resource(version.WithResource("validatingadmissionpolicybindings"))
+}
+
+// ForgottenNode returns the node that a policy of DenyRegistration keeps out, or "" for another object.
+func ForgottenNode(o resource.Object) string {
+	if node, ok := strings.CutPrefix(o.Name, forgottenPrefix); ok && o.Kind == "ValidatingAdmissionPolicy" {
+		return node
+	}
+	return ""
 }
 
 // DenyRegistration makes the API refuse a new Node with this name.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
@@ -57,7 +56,7 @@ func (ap *Appliers) release(ctx context.Context, t *step.Task, r resource.Releas
 				return err
 			}
 		}
-		if fingerprint, err = client.ApplyRelease(ctx, release, shared, ap.mayDelete(r.Name), t.Report); err == nil {
+		if fingerprint, err = client.ApplyRelease(ctx, release, shared, ap.mayDelete(ctx, client, r.Name), t.Report); err == nil {
 			ap.releases.Store(r.Name, release)
 		}
 		return err
@@ -136,8 +135,8 @@ func (ap *Appliers) Applied(addon string) *cluster.Release {
 // mayDelete returns a function that decides whether Helm may delete an object of the add-on. A
 // deletion is allowed only if the plan showed it to the user. An object that does not appear in the
 // plan at all is kept and gets a state record, so that the next plan shows its deletion. Only a
-// restore deletes a binding at once.
-func (ap *Appliers) mayDelete(addon string) cluster.MayDelete {
+// restore deletes a binding or a token at once.
+func (ap *Appliers) mayDelete(ctx context.Context, client *cluster.Client, addon string) cluster.MayDelete {
 	deletes := map[string]bool{} // by UID
 	for _, item := range ap.Delta.Items {
 		if found, ok := ap.Delta.ObservedObject(item.Step.ID()); ok && item.Step.Host == plan.Cluster {
@@ -149,7 +148,7 @@ func (ap *Appliers) mayDelete(addon string) cluster.MayDelete {
 	return func(id resource.ID, uid string) bool {
 		approved, decided := deletes[uid]
 		if o, _ := resource.ParseObjectID(id); !decided && ap.Delta.ReplacesEtcdData() {
-			if o.Group() == "rbac.authorization.k8s.io" && strings.HasSuffix(o.Kind, "Binding") {
+			if client.GrantsAccess(ctx, o) {
 				ap.Fleet.Options.Log("Deleted, because the inventory no longer grants this access: " + o.Title())
 				return true
 			}
@@ -173,6 +172,6 @@ func (ap *Appliers) RemoveRelease(ctx context.Context, t *step.Task, o resource.
 	release := fleet.ObservedRelease(ap.Delta.Observed, o.Was.Name())
 	runHooks := len(t.Change.Fields) > 0 // Change.Fields lists the Helm hooks that the plan showed to the user
 	return ap.changeAddon(ctx, o.Record.Addon, func(ctx context.Context) error {
-		return client.UninstallRelease(ctx, release, runHooks, ap.mayDelete(o.Record.Addon), t.Report)
+		return client.UninstallRelease(ctx, release, runHooks, ap.mayDelete(ctx, client, o.Record.Addon), t.Report)
 	})
 }

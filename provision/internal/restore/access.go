@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -48,13 +49,35 @@ func endAccess(ctx context.Context, c *cluster.Client, returned, wanted map[iden
 	return revoked, err
 }
 
+// forgetAgain keeps out the nodes that were removed with -forget, because the backup may predate that.
+func (ap *Appliers) forgetAgain(ctx context.Context, c *cluster.Client) (err error) {
+	for _, id := range ap.unmanaged {
+		o, _ := resource.ParseObjectID(resource.ID(id))
+		node := cluster.ForgottenNode(o)
+		if _, listed := ap.Fleet.Inventory.Host(node); node != "" && !listed {
+			err = errors.Join(err, c.DenyRegistration(ctx, node), c.DeleteNode(ctx, node))
+		}
+	}
+	return err
+}
+
+// formerAdministrator begins the name of the record of a removed administrator.
+var formerAdministrator = resource.FormerAdministrator("", time.Time{}).Name
+
 // recordFormerAdministrators only warns about an error, because a webhook may be down after a restore.
 func (ap *Appliers) recordFormerAdministrators(ctx context.Context, revoked []resource.ID) {
+	var names []string
 	for _, id := range revoked {
-		name, ok := resource.AdministratorOf(id)
-		if !ok {
-			continue
+		if name, ok := resource.AdministratorOf(id); ok {
+			names = append(names, name)
 		}
+	}
+	for _, id := range ap.unmanaged { // the backup may lack these records
+		if _, name, ok := strings.Cut(id, "/"+formerAdministrator); ok && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	for _, name := range names {
 		if err := ap.Patch(ctx, func(ctx context.Context, c *cluster.Client) error {
 			return c.ApplyObject(ctx, resource.FormerAdministrator(name, time.Now()), nil)
 		}); err != nil {
@@ -68,7 +91,7 @@ func grantsAccess(o *unstructured.Unstructured, used map[rbacv1.Subject]bool) bo
 		return false
 	}
 	if o.GetKind() == "Secret" {
-		return o.Object["type"] == string(corev1.SecretTypeServiceAccountToken) || o.Object["type"] == string(corev1.SecretTypeBootstrapToken)
+		return cluster.IsToken(o)
 	}
 	var binding rbacv1.RoleBinding
 	_ = runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, &binding) // the API server has validated it

@@ -3,11 +3,11 @@ package restore
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -39,7 +39,7 @@ func identityOf(id resource.ID) identity {
 func recordsOf(found cluster.Applied) map[resource.ID]fact.Record {
 	records := map[resource.ID]fact.Record{}
 	for _, o := range found.Objects {
-		if o.Addon = true; !strings.HasPrefix(o.Name, resource.FormerAdministrator("", time.Time{}).Name) {
+		if o.Addon = true; !strings.HasPrefix(o.Name, formerAdministrator) {
 			records[o.ID()] = o.Remembered()
 		}
 	}
@@ -59,6 +59,11 @@ func (ap *Appliers) readUnmanaged(ctx context.Context) (ids []string) {
 		found, err := c.Applied(ctx)
 		if err == nil {
 			ids = append([]string{}, found.Unread...)
+			for _, o := range found.Objects {
+				if strings.HasPrefix(o.Name, formerAdministrator) {
+					ids = append(ids, string(o.ID()))
+				}
+			}
 			for _, id := range slices.AppendSeq(found.Foreign, maps.Keys(recordsOf(found))) {
 				if !wanted[identityOf(id)] {
 					ids = append(ids, string(id))
@@ -84,7 +89,9 @@ func (ap *Appliers) sortOut(ctx context.Context, handedOver bool) error {
 	}
 	wanted, recorded := ap.known()
 	records, returned := recordsOf(found), map[identity]bool{}
-	var uncertain []resource.ID
+	uncertain := slices.DeleteFunc(slices.Clone(found.Foreign), func(id resource.ID) bool { // such as a release that `helm rollback` has touched
+		return id.Kind() != resource.KindRelease || wanted[identityOf(id)] || ap.unmanaged == nil || slices.Contains(ap.unmanaged, string(id))
+	})
 	for id := range records {
 		switch key := identityOf(id); {
 		case wanted[key]:
@@ -100,7 +107,7 @@ func (ap *Appliers) sortOut(ctx context.Context, handedOver bool) error {
 	}
 	revoked, err := endAccess(ctx, c, returned, wanted)
 	ap.name("Deleted, because the inventory no longer grants this access: %s", revoked)
-	if err != nil {
+	if err = errors.Join(err, ap.forgetAgain(ctx, c)); err != nil {
 		return err
 	}
 	ap.recordFormerAdministrators(ctx, revoked)
@@ -108,7 +115,7 @@ func (ap *Appliers) sortOut(ctx context.Context, handedOver bool) error {
 		return !returned[identityOf(id)] || slices.Contains(revoked, id)
 	})
 	ap.name("In the backup, but not in the inventory: %s. The next plan treats them as removed; add to the inventory what must stay", slices.Collect(maps.Keys(records)))
-	ap.name("Warning: not in the inventory, and left alone, because their add-on may have been handed over: %s. Delete those that nobody owns", uncertain)
+	ap.name("Warning: not in the inventory, and left alone, because they may have another owner: %s. Delete those that nobody owns", uncertain)
 	if len(found.Unread) > 0 {
 		ap.Fleet.Options.Log("Warning: can't check whether objects of these kinds came back: " + strings.Join(found.Unread, ", "))
 	}
