@@ -3,6 +3,7 @@ package apply
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"slices"
 
 	"github.com/kinstall/kinstall/plan/fact"
@@ -30,9 +31,19 @@ func (d *Delta) restartableProxies() map[string]string {
 		if item := items[model.NewStepID(h.Name, layout.UnitID(layout.KubeProxyUnit))]; item != nil && item.Change.Changes() {
 			return nil
 		}
-		urls[h.Name] = "http://" + cmp.Or(component.KubeProxyMetricsAddress(inv, *h), fmt.Sprint("127.0.0.1:", layout.KubeProxyMetricsPort)) + "/metrics"
+		urls[h.Name] = metricsURL(inv, *h)
+	}
+	for _, l := range d.Leaving { // its pods and NodePorts need current rules during its drain
+		address, _ := netip.ParseAddr(l.Address)
+		if node, _ := d.Observed.Cluster.Node(l.Name); node.Ready && !l.Forgotten && d.Unreachable[l.Name] == nil {
+			urls[l.Name] = metricsURL(inv, inventory.Host{Address: address})
+		}
 	}
 	return urls
+}
+
+func metricsURL(inv *inventory.Inventory, h inventory.Host) string {
+	return "http://" + cmp.Or(component.KubeProxyMetricsAddress(inv, h), fmt.Sprint("127.0.0.1:", layout.KubeProxyMetricsPort)) + "/metrics"
 }
 
 // pendingNodes returns the nodes that are drained and then return to service, if there are several.

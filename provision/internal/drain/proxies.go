@@ -97,7 +97,11 @@ func restartProxies(ctx context.Context, s *step.Session, urls map[string]string
 		}
 		group.Go(func() error {
 			facts, err := ask(ctx, s, resource.Process{Host: host, Unit: proxyUnit})
-			if unit, _ := facts.Unit(proxyUnit); err == nil && unit.Running() && unit.Age > time.Since(serverStart) {
+			unit, _ := facts.Unit(proxyUnit)
+			if _, stays := s.Fleet.Inventory.Host(host); !stays && !unit.Running() { // this run may have removed it
+				return nil
+			}
+			if err == nil && unit.Running() && unit.Age > time.Since(serverStart) {
 				err = s.Fleet.Machines[host].Script(ctx, "restart kube-proxy", "systemctl try-restart -- "+proxyUnit+"\n")
 			}
 			if err != nil {
@@ -127,7 +131,11 @@ func hasSynced(ctx context.Context, s *step.Session, host, url string) bool {
 	}
 	defer response.Body.Close()
 	metrics, _ := io.ReadAll(io.LimitReader(response.Body, 1<<22))
-	return lastSync.Match(metrics)
+	synced := map[string]bool{}
+	for _, m := range lastSync.FindAllSubmatch(metrics, -1) {
+		synced[string(m[1])] = true
+	}
+	return synced[""] || synced["IPv4"] && (synced["IPv6"] || !s.Fleet.Inventory.DualStack())
 }
 
-var lastSync = regexp.MustCompile(`(?m)^kubeproxy_sync_proxy_rules_last_timestamp_seconds\S* [1-9]`)
+var lastSync = regexp.MustCompile(`(?m)^kubeproxy_sync_proxy_rules_last_timestamp_seconds(?:\{ip_family="(\w+)"\})? [1-9]`)
