@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -27,6 +28,9 @@ func Merge(config []byte, file string, force bool) (context string, err error) {
 	}
 	files := clientcmd.NewDefaultPathOptions()
 	files.LoadingRules.ExplicitPath = file
+	if file+os.Getenv(files.EnvVar) == "" && !filepath.IsAbs(files.GlobalFile) {
+		return "", exit.Usage("set HOME or KUBECONFIG, or name the file with -out", "nothing was merged: the home directory is unknown")
+	}
 	all, err := files.GetStartingConfig()
 	if err != nil {
 		return "", exit.Usage("repair the file, or name another one with -out", "nothing was merged: %v", err)
@@ -36,6 +40,9 @@ func Merge(config []byte, file string, force bool) (context string, err error) {
 	}
 	for name, cluster := range added.Clusters {
 		old := cmp.Or(all.Clusters[name], cluster) // keep settings such as proxy-url
+		if old.Server != cluster.Server && !sharesCA(old, cluster) {
+			old = &api.Cluster{LocationOfOrigin: old.LocationOfOrigin}
+		}
 		old.Server, old.CertificateAuthorityData, old.CertificateAuthority, old.InsecureSkipTLSVerify = cluster.Server, cluster.CertificateAuthorityData, "", false
 		all.Clusters[name] = old
 	}
@@ -52,7 +59,30 @@ func Merge(config []byte, file string, force bool) (context string, err error) {
 		}
 	}
 	all.CurrentContext = cmp.Or(all.CurrentContext, added.CurrentContext)
-	return added.CurrentContext, clientcmd.ModifyConfig(files, *all, false)
+	return added.CurrentContext, write(files, all)
+}
+
+// write keeps copies of the files until it has succeeded, because client-go overwrites them in place.
+func write(files *clientcmd.PathOptions, all *api.Config) error {
+	var copies []string
+	for _, file := range files.GetLoadingPrecedence() {
+		content, _ := os.ReadFile(file) // it was read before, or does not exist
+		if len(content) == 0 {
+			continue
+		}
+		name := fmt.Sprintf("%s.%.8s.backup", file, resource.SHA256(content))
+		if err := os.WriteFile(name, content, 0o600); err != nil {
+			return exit.Usage("name a writable file with -out", "nothing was merged: %v", err)
+		}
+		copies = append(copies, name)
+	}
+	if err := clientcmd.ModifyConfig(files, *all, false); err != nil {
+		return exit.Usage("remove a .lock file that no program uses, or name one file with -out. Copies from before the merge: "+cmp.Or(strings.Join(copies, ", "), "none"), "the merge failed: %v", err)
+	}
+	for _, name := range copies {
+		_ = os.Remove(name) // only its owner can read it
+	}
+	return nil
 }
 
 // makePrivate prepares a file for a private key. client-go sets the mode only of a new file.
@@ -73,7 +103,7 @@ func makePrivate(file string) error {
 // two sites may use the same private address.
 func conflicts(all, added *api.Config) (taken []string) {
 	for name, c := range added.Clusters {
-		if old := all.Clusters[name]; old != nil && !sharesCA(old.CertificateAuthorityData, c.CertificateAuthorityData) {
+		if old := all.Clusters[name]; old != nil && !sharesCA(old, c) {
 			taken = append(taken, "cluster "+name)
 		}
 	}
@@ -95,10 +125,19 @@ func conflicts(all, added *api.Config) (taken []string) {
 }
 
 // sharesCA allows for a rotation, during which a bundle has both CAs.
-func sharesCA(a, b []byte) bool { return len(a) > 0 && (bytes.Contains(a, b) || bytes.Contains(b, a)) }
+func sharesCA(old, added *api.Cluster) bool {
+	a, b := contentOf(old.CertificateAuthorityData, old.CertificateAuthority, old.LocationOfOrigin), added.CertificateAuthorityData
+	return len(a) > 0 && (bytes.Contains(a, b) || bytes.Contains(b, a))
+}
+
+// contentOf returns data that an entry embeds, or that it names as a file.
+func contentOf(data []byte, file, origin string) []byte {
+	_ = api.FlattenContent(&file, &data, filepath.Dir(origin)) // an unreadable file matches nothing
+	return data
+}
 
 func commonName(login *api.AuthInfo) string {
-	certificate, err := resource.ParseCertificate(login.ClientCertificateData)
+	certificate, err := resource.ParseCertificate(contentOf(login.ClientCertificateData, login.ClientCertificate, login.LocationOfOrigin))
 	if err != nil {
 		return ""
 	}

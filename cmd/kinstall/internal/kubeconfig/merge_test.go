@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"k8s.io/client-go/tools/clientcmd"
 
@@ -50,5 +52,20 @@ func TestMerge(t *testing.T) {
 	}
 	if info, err := os.Stat("second"); err != nil || info.Mode() != 0o600 {
 		t.Errorf("the file with the key: %v, %v", info, err)
+	}
+}
+
+func TestMergeIntoLockedFile(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const old = "{apiVersion: v1, kind: Config, clusters: [{name: prod, cluster: {server: p, certificate-authority: ca.crt}}]}"
+	if err := os.CopyFS(".", fstest.MapFS{"config": {Data: []byte(old)}, "ca.crt": {Data: []byte("ca")}, "config.lock": {}}); err != nil {
+		t.Fatal(err)
+	}
+	for _, locked := range []bool{true, false} {
+		_, err := Merge(pki.KubeconfigWithNodes("prod", "p", nil, "", "", []byte("ca"), nil, nil), "config", false)
+		if copies, _ := filepath.Glob("*.backup"); (err != nil) != locked || (len(copies) == 1) != locked {
+			t.Errorf("locked: %t; got %v and the copies %v", locked, err, copies)
+		}
+		_ = os.Remove("config.lock")
 	}
 }
