@@ -12,11 +12,20 @@ import (
 // kube-router's network policy rules are deleted after kube-router exits. Other rules stay.
 func TestPolicyRulesAreRemoved(t *testing.T) {
 	t.Parallel()
+	for backend, program := range map[string]string{"nf_tables": "iptables", "legacy": "iptables-nft"} {
+		t.Run(backend, func(t *testing.T) { removePolicyRules(t, backend, program) })
+	}
+}
+
+func removePolicyRules(t *testing.T, backend, program string) {
 	f := newFleet(t, fleet.Options{Standalone: true}, "huashan")
 	h := f.hosts["huashan"]
+	h.program(t, "iptables", "echo 'iptables v1.8.9 ("+backend+")'")
+	h.program(t, "iptables-save", "")
+	h.program(t, "ip6tables-nft-save", "")
 	h.program(t, "pgrep", `[ ! -e "$HOST/asked" ] && touch "$HOST/asked"`) // this fake pgrep finds the process only on its first call
 	h.program(t, "sleep", "")
-	h.program(t, "iptables-save", `cat <<'END'
+	h.program(t, program+"-save", `cat <<'END'
 *filter
 :INPUT ACCEPT [0:0]
 :FORWARD DROP [0:0]
@@ -32,7 +41,7 @@ func TestPolicyRulesAreRemoved(t *testing.T) {
 COMMIT
 END`)
 	h.program(t, "ip6tables-save", "printf '*filter\n:FORWARD ACCEPT [0:0]\nCOMMIT\n'")
-	h.program(t, "iptables-restore", `echo "$*" >>"$HOST/calls"; cat >>"$HOST/calls"`)
+	h.program(t, program+"-restore", `echo "$*" >>"$HOST/calls"; cat >>"$HOST/calls"`)
 	h.program(t, "ip6tables-restore", `echo "IPv6: $*" >>"$HOST/calls"`)
 	h.program(t, "ipset", `case $* in
 "list -n") printf 'KUBE-SRC-A\nKUBE-IPVS\nmine\n' ;;

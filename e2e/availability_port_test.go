@@ -1,0 +1,63 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// offerBalancer makes apt install the real packages of the load balancer again, as newer versions.
+const offerBalancer = `sed -i -E '/^Package: (haproxy|keepalived)$/,/^$/ s/^Version: .*/&~old/' /var/lib/dpkg/status`
+
+// TestAvailabilityAPIPort has the VIP on port 6443 of the control-plane nodes.
+func TestAvailabilityAPIPort(t *testing.T) {
+	partOf(t, "availability")
+	const vip = sharedAddress + ":6443"
+	w := newWorld(t, "e2e-port", kubernetes("vip")...)
+	w.edit(t, ":8443", ":6443")
+	w.edit(t, `"nginx" {`, "\"haproxy\" {\nport = 6443")
+	for _, host := range balancers {
+		w.edit(t, `host "`+host+`" {`, `host "`+host+`" {`+"\nroles = [\"etcd\", \"control-plane\"]")
+	}
+	// balanced fails if only the holder's own API server answers.
+	balanced := func(t *testing.T) {
+		for _, host := range masters {
+			servers := w.ssh(t, host, "for _ in $(seq 12); do openssl s_client -connect "+vip+" </dev/null 2>/dev/null | openssl x509 -noout -serial; done | sort -u")
+			if !strings.Contains(servers, "\n") {
+				t.Errorf("%s reaches only one API server: %s", host, servers)
+			}
+		}
+	}
+	tell(t, []chapter{
+		{"installed", func(t *testing.T) { w.apply(t); w.unchanged(t); balanced(t) }},
+		{"the load balancer is patched without a lost request", func(t *testing.T) {
+			host := w.whoHolds(t)
+			w.ssh(t, host, offerBalancer)
+			ended := w.poll(t, "patching", vip, "/readyz")
+			t.Log(w.mustRun(t, "reboot", w.inventory, "-yes", "-upgrade-packages", "-if-required", "-limit", host))
+			if p := ended(); len(p.Lost) > 0 {
+				t.Errorf("lost: %v", p.Lost)
+			}
+			if old := w.ssh(t, host, `{ dpkg-query -W; cat /proc/[0-9]*/maps 2>/dev/null; } | grep -e '~old' -e 'haproxy (deleted)' || true`); old != "" {
+				t.Errorf("not patched: %s", old)
+			}
+			w.unchanged(t)
+		}},
+		{"the rebooted host takes over after a power failure", func(t *testing.T) {
+			ended := w.poll(t, "power failure", vip, "/livez")
+			holder := w.whoHolds(t)
+			if err := w.lab.Stop(t.Context(), holder); err != nil {
+				t.Fatal(err)
+			}
+			eventually(t, time.Minute, "the API answers", func() string { return w.kubectl(t, "--server", "https://"+vip, "get", "nodes").stderr })
+			if p := ended(); p.Away() > awayAtMost {
+				t.Errorf("the API was away for %s", p.Away())
+			}
+			if err := w.lab.Start(t.Context(), holder); err != nil {
+				t.Fatal(err)
+			}
+			w.settles(t, 3*time.Minute, "after the power failure")
+			balanced(t)
+		}},
+	})
+}
