@@ -9,7 +9,7 @@ cluster "production" {
 
   # kubectl connects to master-1, and its kubeconfig has a context for each
   # control-plane node. For automatic failover, set endpoint to a DNS name with
-  # several addresses or to your own load balancer, and add that name to cert_sans.
+  # several addresses or to your own load balancer.
 }
 
 ssh {

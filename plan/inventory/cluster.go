@@ -79,7 +79,7 @@ func clusterBlock() *schema.Block {
 				Example: `"1.37.3"`},
 			{Name: "endpoint", Kind: endpoint(),
 				Computed: "the load balancer's address and port; without a load balancer host, the first control-plane node's address and 6443",
-				Doc:      "The address that API clients connect to. Users connect to it, and so do components on workers unless the load balancer is `local`. If HOST is a DNS name, kinstall adds it to /etc/hosts on every host in three cases: it is the name of a host, the cluster has a load balancer host, or the cluster has a single control-plane node and no load_balancer block. Otherwise the name must resolve on every host and be listed in cert_sans. You can't use a name that hosts need for something else (localhost, registries, proxies).",
+				Doc:      "The address that API clients connect to. Users connect to it, and so do components on workers unless the load balancer is `local`. If HOST is a DNS name, kinstall adds it to /etc/hosts on every host in three cases: it is the name of a host, the cluster has a load balancer host, or the cluster has a single control-plane node and no load_balancer block. Otherwise the name must resolve on every host. The API server certificates always include it. You can't use a name that hosts need for something else (localhost, registries, proxies).",
 				Example:  `"kubernetes.default.svc:8443"`},
 			{Name: "pod_cidr", Kind: schema.Prefix(), Fallback: `"10.244.0.0/16"`,
 				Doc: "The pod network. Every node gets a subnet of it. It must not overlap with the service network or with host addresses."},

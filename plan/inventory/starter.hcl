@@ -19,7 +19,7 @@ cluster "my-cluster" {
   #   kubectl --context my-cluster@master-2 get nodes
   #
   # For automatic failover, set your own load balancer or a DNS name with the
-  # addresses of all control-plane nodes, and add the name to cert_sans.
+  # addresses of all control-plane nodes.
   # endpoint = "api.example.com:6443"
 
   # The pod and service networks. They must not overlap with your machines' network.

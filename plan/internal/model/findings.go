@@ -51,7 +51,7 @@ type Disruption struct {
 // Problem is a finding that must be fixed before the plan can be applied.
 type Problem struct {
 	// Code names the type of problem. Users search for it and CI jobs test it, so it never changes.
-	// docs/guides/troubleshooting.md lists all codes.
+	// docs/reference/codes.md lists all codes.
 	Code    string `json:"code,omitempty"`
 	Host    string `json:"host"`
 	Step    StepID `json:"step,omitempty"` // the step that the problem concerns, if any

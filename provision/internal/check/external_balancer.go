@@ -54,7 +54,7 @@ func (e *UnreachedError) Unwrap() error { return e.Last }
 
 // Hint tells the user what to do.
 func (e *UnreachedError) Hint() string {
-	return "check that the load balancer has these servers as backends on port 6443 and considers them healthy; if it sends each client to one server by design, remove the load_balancer \"external\" block: kinstall then checks only that the endpoint responds"
+	return "check that the load balancer has these servers as backends on port 6443 and considers them healthy; if it sends each client to one server by design, remove the load_balancer \"external\" block: kinstall then checks only that the endpoint responds, and with three or more control-plane nodes installs the load balancer \"local\""
 }
 
 // hasExternalBalancer reports whether the inventory declares an external load balancer.
