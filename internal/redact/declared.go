@@ -19,6 +19,7 @@ var escapings = []*strings.Replacer{
 	strings.NewReplacer("$", "$$", "%", "%%"),
 	strings.NewReplacer("'", `'\''`),
 	strings.NewReplacer("'", "''"),
+	strings.NewReplacer(`\`, `\\`, `"`, `\"`, "&", `\u0026`, "<", `\u003c`, ">", `\u003e`), // JSON
 	strings.NewReplacer(`\`, `\\`, `"`, `\"`, "`", "\\`", "$", `\$`),
 }
 

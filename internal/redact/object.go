@@ -57,6 +57,9 @@ func (h hider) value(parent, name string, value any) any {
 				shown[i] = h.value(parent, name, element)
 			default:
 				judgedBy, v := judgeElement(name, previous, scalar(element))
+				if strings.HasPrefix(lastWord(parent), "header") {
+					v = max(v, classify(parent, name, scalar(element)))
+				}
 				shown[i], previous = h.scalar(judgedBy, element, v), scalar(element)
 			}
 		}

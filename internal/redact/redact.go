@@ -43,12 +43,13 @@ const (
 
 // A hider finds the secrets in a value, and replaces each with the result of hide.
 type hider struct {
-	known []string // the longest first, so that no part of a long secret is left when a short one is inside it
-	hide  func(name, value string, v verdict) string
+	known  []string // the longest first, so that no part of a long secret is left when a short one is inside it
+	hide   func(name, value string, v verdict) string
+	script bool // the text is a shell script
 }
 
 func (s Set) hider(hide func(name, value string, v verdict) string) hider {
-	return hider{s.longestFirst(), hide}
+	return hider{known: s.longestFirst(), hide: hide}
 }
 
 func (s Set) longestFirst() []string {
@@ -111,6 +112,14 @@ func (h hider) content(text string) string { return h.knownIn(h.file(text), shor
 // "(sensitive, before)" and "(sensitive, after)", so that a diff still has its line.
 func (s Set) FileChange(old, changed string) (shownOld, shownChanged string) {
 	return change(s, old, changed, hider.content)
+}
+
+// ScriptChange is like FileChange for shell scripts, in which a command can follow an assignment.
+func (s Set) ScriptChange(old, changed string) (shownOld, shownChanged string) {
+	return change(s, old, changed, func(h hider, text string) string {
+		h.script = true
+		return h.content(text)
+	})
 }
 
 // Object returns a copy of a Kubernetes object without its secrets.

@@ -18,6 +18,7 @@ var shapes = []struct {
 	{"@tcp(", regexp.MustCompile(`\w:(\S+)@tcp\(`)},
 	{"curl", regexp.MustCompile(`curl .*(?:-u|--user)[ =]?["']?[^\s:]+:([^\s"']+)`)},
 	{"earer asic", regexp.MustCompile(`(?:[Bb]earer|Basic) ([\w.~+/=-]*[A-Z\d][\w.~+/=-]{5,}|[\w.~+/=-]{5,}[A-Z\d][\w.~+/=-]*)`)},
+	{"Authorization", regexp.MustCompile(`Authorization: *[A-Z][\w-]* +([\w.~+/=-]{6,})`)},
 	{"eyJ", regexp.MustCompile(`(eyJ[\w-]{8,}\.[\w-]{8,}\.[\w-]*)`)},
 	{"LS0tLS1CRUdJTi", regexp.MustCompile(`(LS0tLS1CRUdJTi(?:BQUklW|BSU0Eg|BFQyBQ|BPUEVO)[\w+/=]+)`)}, // a private key in base64
 	{"$2 $5$ $6$ $apr1$ $argon2", regexp.MustCompile(`(\$(?:2[aby]|5|6|apr1|argon2id?)\$[\w./$=,+]{16,})`)},
@@ -40,7 +41,12 @@ var (
 	setting = regexp.MustCompile(`^(\s*(?:- +)*)(?:export +|#+ *)?["']?([\w./-]+)["']?(\s*=\s*|:(?:\s+|$))(.*?)\s*[,;\\]?\s*$`)
 	// directive matches a line with only a name and a value, as in "requirepass VALUE".
 	directive = regexp.MustCompile(`^\s*([A-Za-z][\w.-]*)\s+(` + quotedValue + `|[^\s{]+?);?\s*$`)
-	element   = regexp.MustCompile(`^(\s*)- +(.+?)\s*$`)
+	// shellVariable matches an assignment in a script, and shellWord a value up to any command in it.
+	shellVariable = regexp.MustCompile(`^\s*(?:export +)?\w+=`)
+	shellWord     = regexp.MustCompile(`^(?:'[^']*'|"(?:[^"$\x60\\]|\\.|\$[^("])*\$?"|[^\s"';|$\x60&]|\$[^(\s]|&\w)*`)
+	// headerTable matches the start of a TOML table of HTTP headers.
+	headerTable = regexp.MustCompile(`^\[.*\.headers?\]$`)
+	element     = regexp.MustCompile(`^(\s*)- +(.+?)\s*$`)
 )
 
 // nameClues has a part of each word that marks a credential.
@@ -117,6 +123,9 @@ func (h hider) assignments(text string, prose bool) string {
 			continue
 		}
 		value := valueAt.FindString(rest)
+		if word := shellWord.FindString(rest); h.script && separator == "=" && (word != "" || strings.Contains(value, "$(") || strings.Contains(value, "`")) {
+			value = word
+		}
 		if separator[0] == ':' || separator[0] == '=' && strings.HasPrefix(separator, "= ") {
 			value = strings.TrimRight(value, ",}])")
 		}
@@ -171,6 +180,9 @@ func (h hider) file(content string) string {
 		for open[len(open)-1].indent >= indent {
 			open = open[:len(open)-1]
 		}
+		if text[0] == '[' {
+			open[0].name = strings.TrimSuffix(headerTable.FindString(text), "]")
+		}
 		parent := open[len(open)-1]
 		if parent.hidden != public {
 			lines[i] = line[:len(line)-len(text)] + h.hide(parent.name, text, parent.hidden)
@@ -180,7 +192,7 @@ func (h hider) file(content string) string {
 			parent.name = "secrets"
 		}
 		name, v, start, end := "", public, 0, 0
-		if at := setting.FindStringSubmatchIndex(line); at != nil {
+		if at := setting.FindStringSubmatchIndex(line); at != nil && (!h.script || !shellVariable.MatchString(line)) {
 			name, start, end = line[at[4]:at[5]], at[8], at[9]
 			value := line[start:end]
 			switch v = classify(parent.name, name, value); {

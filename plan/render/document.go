@@ -290,6 +290,9 @@ func changeOf(item plan.Item) Change {
 		Host: item.Step.Host, ID: id, Kind: string(id.Kind()), Name: id.Name(), RevertsItself: item.RevertsItself(), Brief: briefOf(item), Change: *item.Change,
 		Block: item.Step.Block, Checks: checksOf(item.Step),
 	}
+	if item.Step.User != nil && c.Text != nil && slices.ContainsFunc(c.Fields, wasPrivate) {
+		c.Text = &resource.Text{Name: c.Text.Name, Before: notShown + "\n", After: c.Text.After}
+	}
 	if text := c.Text; text != nil && (isBinary(text.Before) || isBinary(text.After)) {
 		if c.Text = nil; text.Before != text.After {
 			c.Binary = &Binary{text.Name, len(text.Before), len(text.After)}

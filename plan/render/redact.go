@@ -2,6 +2,7 @@ package render
 
 import (
 	"slices"
+	"strconv"
 	"sync"
 
 	"github.com/kinstall/kinstall/plan"
@@ -53,4 +54,10 @@ func (doc *Document) redact(d *plan.Delta) {
 		hide(&doc.Hosts[i].Error)
 	}
 	hide(&doc.Cluster.Error)
+}
+
+// wasPrivate reports whether a field is the mode of a file that not everyone could read.
+func wasPrivate(f resource.Field) bool {
+	mode, err := strconv.ParseUint(f.Before, 8, 32)
+	return f.Name == "mode" && err == nil && mode&0o004 == 0
 }

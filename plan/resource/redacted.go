@@ -13,7 +13,9 @@ const objectText = "object"
 
 // Redacted returns the text without the credentials that package redact recognizes.
 func (t Text) Redacted() Text {
-	if t.Name != objectText {
+	if t.Name == "script" {
+		t.Before, t.After = redact.Set(nil).ScriptChange(t.Before, t.After)
+	} else if t.Name != objectText {
 		t.Before, t.After = redact.Set(nil).FileChange(t.Before, t.After)
 	}
 	return t
