@@ -2,17 +2,22 @@ package plan
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
+	"maps"
 	"net/netip"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/kinstall/kinstall/internal/redact"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/expected"
 	"github.com/kinstall/kinstall/plan/internal/intent"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // OfflineKeys stands in for the pki directory of an installed cluster.
@@ -44,22 +49,49 @@ type Revision struct {
 // OfflineFile is a local file that a setting names.
 type OfflineFile = intent.File
 
-// edits returns the settings that differ from an earlier revision. An add-on's objects count as a setting,
-// because they cause no step after a handover.
+// edits returns the settings that differ from an earlier revision. The parts of an add-on that cause no
+// step count as settings too.
 func (r Revision) edits(old Revision) []intent.Edit {
 	edits := intent.Compare(intent.Side{Settings: old.Settings, Files: old.Files}, intent.Side{Settings: r.Settings, Files: r.Files})
 	for _, a := range r.Inventory.Addons {
-		block := fmt.Sprintf("addon %q", a.Name)
-		objects := func(r Revision) [4]string {
-			chart := r.Charts[cmp.Or(a.Namespace, "default")+"/"+a.Name]
-			return [4]string{r.inputs.Fingerprints[block+".objects"], r.inputs.Fingerprints[block+".secrets"], chart.Digest, chart.Values}
-		}
-		if a.InstallOnce && old.Settings[block].Block && objects(old) != objects(r) {
-			edits = append(edits, intent.Edit{Setting: block + ".objects", Before: inventory.Present, After: inventory.Present})
+		block, hide := fmt.Sprintf("addon %q", a.Name), redact.Set{}
+		before, after := old.idleParts(a, hide), r.idleParts(a, hide)
+		for part := range after {
+			if old.Settings[block].Block && !reflect.DeepEqual(before[part], after[part]) {
+				text := &resource.Text{Name: "manifest"}
+				text.Before, text.After = hide.ManifestChange(before[part], after[part])
+				edits = append(edits, intent.Edit{Setting: block + "." + part, Before: inventory.Present, After: inventory.Present, Text: text})
+			}
 		}
 	}
 	slices.SortStableFunc(edits, func(a, b intent.Edit) int { return strings.Compare(a.Setting, b.Setting) })
 	return edits
+}
+
+// idleParts returns an add-on's hooks for an installation or removal, and its objects after a handover.
+// It adds their credentials to hide.
+func (r Revision) idleParts(a *inventory.Addon, hide redact.Set) map[string][]any {
+	chart := r.Charts[cmp.Or(a.Namespace, "default")+"/"+a.Name]
+	maps.Copy(hide, chart.Credentials)
+	parts := map[string][]any{"hooks": chart.IdleHooks, "objects": nil}
+	if !a.InstallOnce {
+		return parts
+	}
+	add := func(manifest []byte) {
+		var object any
+		_ = json.Unmarshal(manifest, &object) // kinstall has encoded it
+		hide.AddCredentials(object)
+		parts["objects"] = append(parts["objects"], object)
+	}
+	for _, step := range r.index().ByHost[Cluster] {
+		if o, ok := step.Resource.(resource.Object); ok && o.Owner == a.Name {
+			add(o.Manifest)
+		}
+	}
+	for _, o := range slices.Concat(chart.CRDs, chart.Objects) {
+		add(o.Manifest)
+	}
+	return parts
 }
 
 // DiffFrom compares the revision with a healthy cluster that matches an earlier one. The result

@@ -57,8 +57,10 @@ func (t *text) summary() {
 		}
 	case len(lines) == 0, t.doc.small() && !t.options.Verbose:
 		return
-	case len(lines) == 1:
-		t.hanging(bold, "# ", "#   ", lines[0].Text)
+	case len(lines) == 1, lines[0].Kind == intent.Workloads: // too short for a heading
+		for _, l := range lines {
+			t.hanging(bold, "# ", "#   ", l.Text)
+		}
 		return
 	}
 	t.line(span{bold, "# " + Clean(title)})
@@ -82,7 +84,7 @@ func (doc *Document) editedTexts() []editedText {
 		switch {
 		case e.Text == nil:
 		case e.File == "":
-			all = append(all, editedText{"script " + e.Setting, e.Text})
+			all = append(all, editedText{e.Text.Name + " " + e.Setting, e.Text})
 		case !seen[*e.Text]: // many hosts may name the file
 			all, seen[*e.Text] = append(all, editedText{"file " + e.File, e.Text}), true
 		}

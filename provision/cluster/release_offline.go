@@ -3,7 +3,10 @@ package cluster
 import (
 	"errors"
 	"slices"
+	"strings"
 	"sync"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
@@ -34,6 +37,13 @@ func renderOffline(chart *helm.Chart, preview func() (*helm.Plan, error)) plan.O
 		p.AddLaterHooks()
 	}
 	result.Hooks, result.Groups = p.Hooks, chart.Groups(slices.Concat(p.Objects, p.HookObjects)...)
+	for _, o := range p.HookObjects {
+		if hook := o.Stable().DeepCopy(); !strings.Contains(hook.GetAnnotations()["helm.sh/hook"], "upgrade") {
+			hook.SetLabels(nil)
+			unstructured.RemoveNestedField(hook.Object, "spec", "template", "metadata", "labels")
+			result.IdleHooks = append(result.IdleHooks, hook.Object)
+		}
+	}
 	scoped := clusterScopedKinds(p)
 	stable := func(objects []helm.Object) (all []fact.ReleaseObject) {
 		for _, o := range objects {

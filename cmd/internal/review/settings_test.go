@@ -19,6 +19,9 @@ import (
 
 // TestEverySettingIsShown makes each edit of testdata/edits.txt. The edits must cover the whole schema.
 func TestEverySettingIsShown(t *testing.T) {
+	if os.Getenv("KINSTALL_TESTS") == "" {
+		t.Skip("part of make test-lab")
+	}
 	table, err := os.ReadFile("testdata/edits.txt")
 	if err != nil {
 		t.Fatal(err)

@@ -22,6 +22,7 @@ type Chart struct {
 	// Upgrade renders the chart for an upgrade, instead of an installation. It is nil without a chart.
 	Upgrade     func() Chart
 	HooksToRun  []any // with their secrets
+	IdleHooks   []any // those that no upgrade runs, without the labels that each version changes
 	Credentials redact.Set
 }
 

@@ -25,7 +25,7 @@ type Edit struct {
 	After  string `json:"after,omitempty"` // the new value, in the same form
 	// File is set if the content of this file changes. Before and After are then absent.
 	File string `json:"file,omitempty"`
-	// Text is the script or the file, if no step shows its diff.
+	// Text is the script, file or objects, if no step shows its diff.
 	Text *resource.Text `json:"text,omitempty"`
 	// When says when the setting takes effect. It is absent for the settings that steps apply.
 	When string `json:"when,omitempty"`
@@ -83,12 +83,21 @@ func Compare(old, next Side) []Edit {
 	var edits []Edit
 	for _, path := range pathsOf(old.Settings, next.Settings) {
 		a, b := old.effective(path), next.effective(path)
+		if renamed(a, b, old.filesOf(a), next.filesOf(b)) && ruleOf(path) != "pki.signer.command" {
+			continue
+		}
 		if !reflect.DeepEqual(a.Value, b.Value) || a.SSHConfig != b.SSHConfig {
 			edits = append(edits, editOf(path, a, b))
 		}
 		edits = append(edits, fileEdits(path, old.filesOf(a), next.filesOf(b), reflect.DeepEqual(a.Value, b.Value))...)
 	}
 	return edits
+}
+
+// renamed reports whether a setting names only files, whose content stays the same.
+func renamed(a, b inventory.Setting, old, next []File) bool {
+	return len(old) > 0 && len(old) == len(a.Files) && len(next) == len(b.Files) && !strings.Contains(encode([]any{a.Value, b.Value}), "://") &&
+		slices.EqualFunc(old, next, func(x, y File) bool { return x.Digest == y.Digest })
 }
 
 func pathsOf[V any](a, b map[string]V) []string {
@@ -182,6 +191,9 @@ func show(path string, s inventory.Setting) string {
 		return redact.Sensitive
 	}
 	text := redact.Declared(encode(hidden[name]))
+	if strings.HasSuffix(rule, ".roles") {
+		text = strings.ReplaceAll(text, inventory.RoleMaster, "control-plane")
+	}
 	if s.SSHConfig {
 		text += sshConfig
 	}

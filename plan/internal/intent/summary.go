@@ -3,7 +3,6 @@ package intent
 import (
 	"fmt"
 	"maps"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,7 +14,6 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/upgrade"
-	"github.com/kinstall/kinstall/plan/internal/workload"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -62,7 +60,7 @@ func Summarize(d *apply.Delta, edits []Edit) Summary {
 	s.settings()
 	s.drains()
 	s.restarts()
-	s.Trust, s.Predecessors = trustRisks(s.Edits, d.Items), predecessors(d)
+	s.Trust, s.Predecessors = s.trustRisks(), predecessors(d)
 	return s.Summary
 }
 
@@ -243,7 +241,11 @@ func effectsOf(items []model.Item) string {
 
 func (s *summarizer) settings() {
 	hasSteps := s.d.Summary().Changes()+len(s.d.Problems)+len(s.d.Later) > 0
+	running := s.scripts().keys
 	for i, e := range s.Edits {
+		if slices.ContainsFunc(running, func(name string) bool { return e.Setting == fmt.Sprintf("step %q.run", name) }) {
+			continue
+		}
 		if s.Edits[i].When = timingOf(ruleOf(e.Setting)); s.Edits[i].When == "" && !hasSteps {
 			s.Edits[i].When = idle
 		}
@@ -257,7 +259,9 @@ func (s *summarizer) settings() {
 		case s.told[e.Setting]:
 			i += len(inside)
 		case own == "": // a host that gets no step
-			s.Lines = append(s.Lines, Line{Setting, sentence(e.Setting, e)})
+			s.Lines, i = append(s.Lines, Line{Host, sentence(e.Setting, e)}), i+len(inside)
+		case e.removesBlock() && ruleOf(e.Setting) == "addon":
+			s.Lines, i = append(s.Lines, Line{Addon, "Stops managing " + e.Setting + "; this plan deletes none of its objects."}), i+len(inside)
 		case e.removesBlock():
 			rest, i = append(rest, e), i+len(inside)
 		case e.routine, e.addsBlock() && e.After == inventory.Present && slices.ContainsFunc(inside, func(e Edit) bool { return !e.routine }):
@@ -267,57 +271,5 @@ func (s *summarizer) settings() {
 	}
 	for _, text := range byHosts(rest, sentence) {
 		s.say(Setting, "%s", text)
-	}
-}
-
-func (s *summarizer) drains() {
-	var drained, kept []string
-	atOnce := 1
-	for _, batch := range s.d.Drains() {
-		before := len(drained)
-		for _, m := range batch {
-			if m.Drain {
-				drained = append(drained, m.Node)
-			} else if h, _ := s.d.Plan.Inventory.Host(m.Node); h.IsNode() {
-				kept = append(kept, m.Node)
-			}
-		}
-		atOnce = max(atOnce, len(drained)-before)
-	}
-	switch {
-	case len(drained) == 1:
-		s.say(Workloads, "Drains the node %s.", drained[0])
-	case atOnce > 1:
-		s.say(Workloads, "Drains %d nodes, up to %d at a time: %s.", len(drained), atOnce, some(drained))
-	case len(drained) > 1:
-		s.say(Workloads, "Drains %d nodes, one at a time: %s.", len(drained), some(drained))
-	}
-	if len(kept) > 0 {
-		s.say(Workloads, "Does not drain the %s first.", named("node", kept))
-	}
-}
-
-// podTemplate matches the pod template in the YAML of a workload.
-var podTemplate = regexp.MustCompile(`(?m)^  template:\n(?:   .*\n|\n)*`)
-
-// restarts names the workloads that get new pods, and those that have an outage.
-func (s *summarizer) restarts() {
-	var restarted, down []string
-	for _, item := range s.d.Items {
-		o, _ := item.Step.Resource.(resource.Object)
-		if text := item.Change.Text; o.Workload() && item.Change.Action == resource.Update && text != nil && podTemplate.FindString(text.Before) != podTemplate.FindString(text.After) {
-			restarted = append(restarted, o.Kind+" "+path.Join(o.Namespace, o.Name))
-		}
-	}
-	if len(restarted) > 0 {
-		s.say(Workloads, "Updates the pods of %s.", some(restarted))
-	}
-	for _, e := range workload.Distinct(slices.Clone(s.d.Workloads)) {
-		if e.Outage {
-			down = append(down, e.Subject())
-		}
-	}
-	if len(down) > 0 {
-		s.say(Workloads, "Causes an outage of %s.", english.Agree(len(down), "workload or Service", "workloads and Services"))
 	}
 }

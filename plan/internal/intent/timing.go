@@ -22,7 +22,8 @@ var timings = []struct{ rules, when string }{
 	{"ssh", "at the next connection"},
 	{"rollout.workers pool.batch host.pool rollout.failure_domain", "at the next rolling update or reboot"},
 	{"rollout", "at the next drain, reboot or minor upgrade"},
-	{"artifacts.source artifacts.ca_file artifacts.hosts_download artifacts.mirror_hosts lock.artifacts", "at the next download"},
+	{"artifacts.source artifacts.ca_file artifacts.hosts_download artifacts.mirror_hosts", "at the next download"},
+	{"lock.artifacts", "wherever the file is installed, now or later"},
 	{"cluster.pod_subnet_size cluster.pod_subnet_size_v6", "for new nodes"},
 	{"cluster.cert_validity cluster.cert_renew_before pki.signer", "when a certificate is issued or renewed"},
 	{"cluster.ca_validity pki.organization* pki.country pki.province pki.locality", "when a CA is created or rotated"},
@@ -30,12 +31,17 @@ var timings = []struct{ rules, when string }{
 	{"cluster.timeout_factor preparation.max_clock_skew addon.ignore_changes step.unless step.creates", "in every plan and apply"},
 	{"addon.after addon.timeout", "when the add-on is applied or removed"},
 	{"addon.objects", "when kinstall installs the add-on again"},
-	{"step.run", "on new hosts, and on each host where the step is not done"},
+	{"step.run", "on new hosts, and wherever the step must run again"},
+	{"addon.hooks", "when the add-on is removed or installed again"},
+	{"step.hosts step.roles step.labels load_balancer.listen.roles load_balancer.listen.labels", "on each host that matches, now or later"},
+	{"preparation.set_hostname host.hostname", "on a machine that has another hostname"},
+	{"authentication.allow_static_tokens authorization.allow_abac cluster.imported_from network.addon", "in every plan and apply"},
+	{"etcd.direct", "with more than one etcd member"},
 	{"step.before step.after", "when the step runs"},
 }
 
 // idle is the timing of any other setting that causes no step.
-const idle = "when a new or changed host, or another setting, uses it"
+const idle = "only together with a later edit"
 
 func timingOf(rule string) string {
 	for _, t := range timings {

@@ -1,9 +1,12 @@
 package intent
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
+
+	"k8s.io/client-go/metadata"
 
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/resource"
@@ -20,11 +23,11 @@ var trusts = []struct{ Code, title, rules string }{
 		ssh.address ssh.user ssh.key_files ssh.agent ssh.become ssh.config_wildcard ssh.bastion runtime.registry.username runtime.registry.password_file
 		api_server.args.anonymous-auth api_server.args.auth* api_server.args.oidc-* api_server.args.token-auth-file api_server.args.api-audiences
 		api_server.args.service-account-* api_server.args.requestheader-* kubelet.settings.auth* kubelet.settings.readOnlyPort
-		kubelet.args.anonymous-auth kubelet.args.auth* kubelet.args.read-only-port audit.enabled audit.webhook_file`},
+		kubelet.args.anonymous-auth kubelet.args.auth* kubelet.args.read-only-port audit.enabled audit.webhook_file api_server.env.HTTP*`},
 	{Code: "trust-sources", title: "where programs come from", rules: `artifacts.source artifacts.sha256 artifacts.images lock.artifacts runtime.registry.mirrors
 		runtime.proxy runtime.package runtime.sandbox_image runtime.settings.registry-mirrors runtime.settings.insecure-registries
 		kubelet.settings.staticPodURL addon.repository addon.chart addon.manifests`},
-	{Code: "trust-root", title: "what runs as root", rules: `step.run step.unless step.creates step.packages step.files step.unit step.hosts step.roles step.labels step.count
+	{Code: "trust-root", title: "what runs as root", rules: `step.run step.unless step.creates step.packages step.files step.unit step.hosts step.roles step.labels step.count step.mode
 		rollout.check.run backup.after api_server.mount controller_manager.mount scheduler.mount`},
 }
 
@@ -36,6 +39,10 @@ func trustOf(e Edit) string {
 	switch {
 	case e.routine, strings.HasSuffix(rule, "timeout"):
 		return ""
+	case strings.HasSuffix(rule, ".BinaryName"):
+		return "trust-root"
+	case matches(rule, "addon") && e.Text != nil && accessIn(e.Text.Before) != accessIn(e.Text.After):
+		return "trust-access"
 	case matches(rule, "addon") && (e.After == "" || e.local && !strings.Contains(e.difference(), "://")): // the plan shows the objects of local files
 		return ""
 	case rule == "runtime.sandbox_image" && imageTag.ReplaceAllString(e.Before, "") == imageTag.ReplaceAllString(e.After, ""): // it follows an upgrade
@@ -50,42 +57,66 @@ func trustOf(e Edit) string {
 }
 
 // trustRisks returns one risk for each kind of trust that changes.
-func trustRisks(edits []Edit, items []model.Item) []model.Problem {
+func (s *summarizer) trustRisks() []model.Problem {
 	var risks []model.Problem
 	byCode := map[string][]Edit{}
-	for i, e := range edits {
+	for i, e := range s.Edits {
 		host, _ := splitHost(e.Setting)
-		leaves := host != "" && e.After+e.File == "" && slices.ContainsFunc(edits[:i], func(outer Edit) bool { return outer.removesBlock() && outer.contains(e) })
-		if code := trustOf(e); code != "" && !leaves && (!e.block || !slices.ContainsFunc(e.inside(edits[i+1:]), func(inner Edit) bool { return !inner.routine })) {
+		_, stays := s.d.Plan.Host(host)
+		if code := trustOf(e); code != "" && (host == "" || stays) && (!e.block || !slices.ContainsFunc(e.inside(s.Edits[i+1:]), func(inner Edit) bool { return !inner.routine })) {
 			byCode[code] = append(byCode[code], e)
 		}
 	}
+	ofSteps, scripts := map[string][]string{"trust-access": permissions(s.d.Items)}, s.scripts()
+	for _, name := range scripts.keys {
+		ofSteps["trust-root"] = append(ofSteps["trust-root"], fmt.Sprintf("step %q runs now on %s", name, some(scripts.members[name])))
+	}
 	for _, t := range trusts {
 		parts := byHosts(byCode[t.Code], func(name string, e Edit) string { return strings.TrimSpace(name + " " + e.difference()) })
-		if t.Code == "trust-access" {
-			parts = append(parts, permissions(items)...)
-		}
-		if len(parts) > 0 {
+		if parts = append(parts, ofSteps[t.Code]...); len(parts) > 0 {
 			risks = append(risks, model.Problem{Code: t.Code, Host: model.Cluster, Summary: "changes " + t.title + ": " + strings.Join(parts, "; ")})
 		}
 	}
 	return risks
 }
 
-// metadata matches the field of an object that a new version of a chart always changes.
-var metadata = regexp.MustCompile(`(?m)^metadata:.*\n(?: .*\n)*`)
+// scripts returns the installed hosts on which an edit makes each step's script run.
+func (s *summarizer) scripts() (hosts groups) {
+	for _, item := range s.d.Items {
+		if c, ok := item.Step.Resource.(resource.Command); ok && item.Change.Changes() && len(s.Edits) > 0 && !isNew(s.d, item.Step.Host) {
+			hosts.add(c.Name, item.Step.Host)
+		}
+	}
+	return hosts
+}
 
-// permissions names the roles and bindings of add-ons that change.
+var (
+	// metadata matches the field of an object that a new version of a chart always changes.
+	metadata     = regexp.MustCompile(`(?m)^metadata:.*\n(?: .*\n)*`)
+	accessGroups = regexp.MustCompile(`(?m)^(apiVersion: |object:)(rbac\.authorization|admissionregistration)\.k8s\.io/`)
+)
+
+// accessIn returns the roles, bindings and admission rules in a manifest.
+func accessIn(manifest string) string {
+	documents := slices.DeleteFunc(strings.Split(manifest, "---\n"), func(document string) bool { return !accessGroups.MatchString(document) })
+	return metadata.ReplaceAllString(strings.Join(documents, ""), "")
+}
+
+// permissions names the objects of add-ons that change who has access.
 func permissions(items []model.Item) []string {
 	var found groups
 	for _, item := range items {
 		addon := addonOf(item)
-		if addon == "" || !item.Change.Changes() || item.Change.Action == resource.Deferred || item.Step.Resource.ID().Kind() != resource.KindObject {
+		if addon == "" || !item.Change.Changes() || item.Change.Action == resource.Deferred {
 			continue
 		}
-		o, _ := resource.ParseObjectID(item.Step.Resource.ID())
-		if text := item.Change.Text; o.Group() == "rbac.authorization.k8s.io" && (text == nil || metadata.ReplaceAllString(text.Before, "") != metadata.ReplaceAllString(text.After, "")) {
+		id, text := item.Step.Resource.ID(), item.Change.Text
+		switch o, isObject := resource.ParseObjectID(id); {
+		case text == nil && !accessGroups.MatchString(string(id)), text != nil && accessIn(text.Before) == accessIn(text.After):
+		case isObject:
 			found.add(addon, o.Kind+" "+o.Name)
+		default:
+			found.add(addon, "the hooks")
 		}
 	}
 	var parts []string
