@@ -49,7 +49,7 @@ func (r *rules) singleEndpoint() {
 		// can switch to another node.
 		if c.Endpoint != endpointAt(r.with(RoleMaster)[0].Address, APIPort) {
 			r.Report(problem.SinglePoint.At(at, "If %s fails, users of the endpoint %q can't reach the API.", h.called(), c.Endpoint).
-				Advise("Use your own load balancer, or a DNS name with the addresses of all control-plane nodes, and add it to cert_sans. Or remove endpoint, and use the kubeconfig's context of another control-plane node after a failure."))
+				Advise("Use your own load balancer, or a DNS name with the addresses of all control-plane nodes. Or remove endpoint, and use the kubeconfig's context of another control-plane node after a failure."))
 		}
 	case !r.inv.Balances(h.Name) || c.Endpoint.Port != lb.ListenPort():
 		// The endpoint is a single API server, and endpointListens has already warned about that.

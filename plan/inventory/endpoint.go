@@ -164,8 +164,8 @@ func (r *rules) endpointListens(balancers, masters []*hostDecl) bool {
 		return true // the user's own load balancer may run on a host of the inventory
 	case balanced:
 		r.Report(problem.EndpointMismatch.At(at, "The endpoint's port is %d, but the load balancer on %s listens on %d%s.",
-			e.Port, h.called(), r.inv.LoadBalancer.Port, r.Elsewhere(&r.inv.LoadBalancer.Port)).
-			Advise("Write %q, or set load_balancer.port = %d.", Endpoint{Host: e.Host, Port: r.inv.LoadBalancer.Port}, e.Port))
+			e.Port, h.called(), r.inv.LoadBalancer.ListenPort(), r.Elsewhere(&r.inv.LoadBalancer.Port)).
+			Advise("Write %q, or set load_balancer.port = %d.", Endpoint{Host: e.Host, Port: r.inv.LoadBalancer.ListenPort()}, e.Port))
 	case master:
 		diag := problem.EndpointMismatch.At(at, "The endpoint's port is %d, but the API server on %s listens on %d.", e.Port, h.called(), APIPort)
 		r.Report(diag.Advise("Write %q, or add a load_balancer block with port = %d.", Endpoint{Host: e.Host, Port: APIPort}, e.Port))

@@ -43,3 +43,11 @@ func TestVirtualIPOnTheAPIPort(t *testing.T) {
 		}
 	}
 }
+
+func TestRedirectDoesNotOutliveItsPort(t *testing.T) {
+	const others = "host \"lb\" {\ncount = 2\naddress = \"10.0.0.2${count.index}\"\n}\nload_balancer \"haproxy\" {\nhosts = [%s\"lb-0\", \"lb-1\"]\nvip = \"10.0.0.9\"\nport = 6443\n}"
+	d := plantest.SimulateChange(t, plantest.Parse(t, twoControlPlaneNodes+fmt.Sprintf(others, `"cp-0", `)), plantest.Parse(t, twoControlPlaneNodes+fmt.Sprintf(others, "")))
+	if len(d.Problems) == 0 || d.Problems[0].Code != "vip-port-moves" {
+		t.Errorf("problems: %v", d.Problems)
+	}
+}

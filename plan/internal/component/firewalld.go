@@ -33,7 +33,7 @@ func PublicPorts(inv *inventory.Inventory, h inventory.Host) []int {
 	b, balanced := BalancerOf(inv)
 	shared := balanced && !b.Local && b.Unit != ""
 	if shared && b.On(inv, h) {
-		ports = append(ports, inv.LoadBalancer.ListenPort())
+		ports = append(ports, inv.LoadBalancer.Port, inv.LoadBalancer.ListenPort())
 		for _, l := range inv.LoadBalancer.Listeners {
 			ports = append(ports, l.Port)
 		}

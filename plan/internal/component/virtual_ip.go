@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/inventory"
@@ -86,6 +87,16 @@ func redirects(lb *inventory.LoadBalancer) (rules []resource.FirewallRule) {
 		}})
 	}
 	return rules
+}
+
+// HasRedirect reports whether an earlier apply has given a host one of those rules.
+func HasRedirect(facts fact.Set) bool {
+	for id := range facts.Host.State.Resources {
+		if strings.HasPrefix(id, "firewall:nat/PREROUTING -d ") {
+			return true
+		}
+	}
+	return false
 }
 
 // neighbors returns the other load balancers and API servers, if a host can hold the virtual IP.

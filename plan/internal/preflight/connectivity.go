@@ -40,10 +40,10 @@ var componentPortNeeds = []portNeed{
 }
 
 // dialsAPIServers selects the hosts that connect directly to API servers. These are the load
-// balancer's hosts, or all nodes if the cluster has no load balancer.
+// balancer's hosts, or all nodes if the cluster has no load balancer, or its VIP has the same port.
 func dialsAPIServers(inv *inventory.Inventory, h inventory.Host) bool {
 	b, ok := component.BalancerOf(inv)
-	return ok && b.On(inv, h) || !ok && h.IsNode()
+	return ok && b.On(inv, h) || (!ok || inv.LoadBalancer.Redirected) && h.IsNode()
 }
 
 // onSharedBalancer matches hosts with a load balancer that other hosts connect to.

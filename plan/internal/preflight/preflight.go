@@ -22,7 +22,7 @@ var checks = []Check{
 	ByInventory(checkDisk), ByInventory(CheckPorts), ByInventory(CheckNginxSite), ByInventory(CheckOwner), ByInventory(CheckRuntime), ByInventory(CheckKernel),
 	ByInventory(CheckOpenVSwitch), ByInventory(checkUDPPorts), CheckLink, ByInventory(CheckMTU), checkPath, ByInventory(checkDuplicate),
 	checkAddresses, checkOverrides, checkPackages, checkHAProxy,
-	ByInventory(checkCgroups), checkContainerdImport, ByInventory(checkMemory), ByInventory(checkSource),
+	ByInventory(checkCgroups), checkContainerdImport, ByInventory(checkMemory), ByInventory(checkSource), ByInventory(checkRedirect),
 }
 
 // ByInventory converts a function that takes the inventory, instead of the whole plan, to a Check.

@@ -54,3 +54,18 @@ func CheckVirtualAddress(inv *inventory.Inventory, host inventory.Host, observed
 	return []model.Problem{{Code: "vip-taken", Host: host.Name, Summary: fmt.Sprintf("another machine, with the MAC address %s, has load_balancer.vip %s", found.MAC, vip),
 		Hint: "choose a free address, or remove the VIP from that machine; to find the machine, use `ip neigh` and the switches' MAC tables"}}
 }
+
+// checkRedirect refuses to move port 6443 between a load balancer's process and a redirect. The two
+// can't change at the same moment.
+func checkRedirect(inv *inventory.Inventory, host inventory.Host, o model.Observation) []model.Problem {
+	lb := inv.LoadBalancer
+	if lb == nil || lb.Port != layout.APIServerPort {
+		return nil
+	}
+	listens := inv.Balances(host.Name) && slices.Contains(component.BalancersKnown(o.Facts), o.Facts.Host.Listening[lb.Port])
+	if lb.Redirected && listens || !lb.Redirected && component.HasRedirect(o.Facts) {
+		return []model.Problem{{Code: "vip-port-moves", Host: host.Name, Summary: "port 6443 would stop answering, because the load balancer gains its first control-plane node or loses its last one",
+			Hint: "set port = 8443 and apply. Then change the hosts and apply, and return to 6443"}}
+	}
+	return nil
+}

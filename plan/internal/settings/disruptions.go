@@ -32,8 +32,14 @@ func (c comparison) clusterDisruptions() []settingChange {
 		if h.Has(inventory.RoleEtcd) {
 			changes = append(changes, c.backupRetention(h.Name)...)
 		}
-		if c.inventory.Balances(h.Name) && rolling.OldPort(c.View, h.Name) != 0 {
-			changes = append(changes, settingChange{setting: "load_balancer.port", host: model.Cluster, current: strconv.Itoa(rolling.OldPort(c.View, h.Name)), wanted: strconv.Itoa(c.inventory.LoadBalancer.ListenPort())})
+		if lb := c.inventory.LoadBalancer; c.inventory.Balances(h.Name) {
+			old := rolling.OldPort(c.View, h.Name)
+			if !lb.Redirected && component.HasRedirect(c.Observed.Facts(h.Name)) {
+				old = inventory.APIPort
+			}
+			if old != 0 {
+				changes = append(changes, settingChange{setting: "load_balancer.port", host: model.Cluster, current: strconv.Itoa(old), wanted: strconv.Itoa(lb.Port)})
+			}
 		}
 		// Don't report the removal of CoreDNS with -limit, because such a plan deletes no
 		// Kubernetes objects.

@@ -23,7 +23,7 @@ interface)
 	interface
 {{- range .Rules}}
 	set -- {{sh .Chain}}{{range .Rule}} {{sh .}}{{end}}
-	{{.Program}} -w -t nat -C "$@" 2>/dev/null || {{.Program}} -w -t nat -I "$@"
+	{{.Program}} -w -t nat -C "$@" 2>/dev/null || {{.Program}} -w -t nat -I "$@" || echo "port 6443 is not redirected" >&2
 {{- end}}
 	;;
 {{- else}}
