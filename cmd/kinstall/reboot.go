@@ -43,7 +43,7 @@ again within three days, on any workstation. See docs/guides/reboot.md.`,
 		Flags: joined([]cli.Flag{
 			&cli.StringSliceFlag{Name: "limit", Usage: "`HOST,…` reboot only these hosts"},
 			&cli.BoolFlag{Name: "if-required", Usage: "reboot only the hosts that need it, such as those with a newer kernel installed"},
-			&cli.BoolFlag{Name: "upgrade-packages", Usage: "upgrade each drained host with apt or dnf first, except the packages of the cluster's services"},
+			&cli.BoolFlag{Name: "upgrade-packages", Usage: "upgrade each drained host with apt or dnf first, except Docker, BIRD and Open vSwitch"},
 			&cli.DurationFlag{Name: "reboot-timeout", Usage: "`DURATION` how long to wait for a host to come back (default 15m0s)", Action: notNegative("reboot-timeout")},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only show the plan"},
 			acceptOutageFlag(),

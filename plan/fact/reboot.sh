@@ -11,12 +11,15 @@ for file in "$3"/vmlinuz-[0-9]*; do
 		exit
 	fi
 done
-# A process with another root is in a container. /usr/local has kinstall's own binaries.
+# A process with another root is in a container, unless it belongs to a service, as
+# HAProxy's workers do. /usr/local has kinstall's own binaries.
 replaced=$(timeout 30 grep -a -s -H -m 1 -E ' r-xp [^/]*/(usr/)?(lib[^/]*|s?bin)/.* \(deleted\)$' "$4"/[0-9]*/maps)
 if [ $? = 124 ]; then echo 'unknown the processes could not be read within 30 s'; fi
 printf '%s\n' "$replaced" | while IFS= read -r line; do
 	process=${line%%/maps:*} file=${line#* /}
-	if [ -n "$line" ] && [ "$process/root" -ef / ]; then echo "required $(cat "$process/comm") uses the replaced /${file% (deleted)}"; fi
+	if [ "$process/root" -ef / ] || grep -qs ':/system\.slice/[^/]*\.service$' "$process/cgroup"; then
+		echo "required $(cat "$process/comm") uses the replaced /${file% (deleted)}"
+	fi
 done | grep -a -m 1 . && exit
 if command -v needs-restarting >/dev/null; then
 	said=$(timeout 60 needs-restarting -r 2>&1) && exit

@@ -56,7 +56,8 @@ done`,
 			Name:   "immutable",
 			State:  "a file that the installation changes is immutable (`chattr +i`), as hardening guides advise for the user and group files",
 			Remedy: "remove the attribute until the installation is complete",
-			Script: beforeInstall + `lsattr -d /etc /etc/hosts /etc/fstab /etc/passwd /etc/shadow /etc/group /etc/gshadow /usr/local/bin | sed -n 's/^[^ ]*[ia][^ ]* //p'`,
+			Script: beforeInstall + `has lsattr || echo "` + unknown + `for immutable files (lsattr is missing)"
+lsattr -d /etc /etc/hosts /etc/fstab /etc/passwd /etc/shadow /etc/group /etc/gshadow /usr/local/bin | sed -n 's/^[^ ]*[ia][^ ]* //p'`,
 			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 				return []model.Problem{{
 					Code: "immutable-file", Host: host.Name, Summary: fmt.Sprintf("chattr protects %s from changes, even by root", model.Enumerate(lines)),

@@ -1,3 +1,4 @@
+if ! command -v nft >/dev/null && [ -d /sys/module/nf_tables ]; then echo "unknown: the rules for forwarded packets (nft is missing)"; fi
 own=nft
 case $(iptables -V) in *legacy*) own=legacy ;; esac
 nft list chains | while read -r kind a b rest; do

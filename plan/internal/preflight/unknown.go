@@ -23,10 +23,10 @@ func addressTools() HostCondition {
 		Name:   "address-tools",
 		State:  "`arping` or `ping` is missing, so nobody has checked that the host's address and the virtual IP are unique; this check is only a warning",
 		Remedy: "install iputils, or check the addresses yourself",
-		Script: beforeInstall + `has arping || echo "` + unknown + `for duplicate addresses (arping is missing)"
+		Script: beforeInstall + `case $address:$(arping -V 2>&1) in *.*.*.*:*iputils* | *.*.*.*:*BusyBox*) ;; *) echo "` + unknown + `for duplicate addresses (it needs IPv4 and iputils' arping)" ;; esac
 [ "$1" = false ] || has ping || echo "` + unknown + `whether the virtual IP is free (ping is missing)"`,
 		args: func(p *model.Index, host inventory.Host) []string {
-			return []string{strconv.FormatBool(component.OnVirtualAddress(p.Inventory, host))}
+			return []string{strconv.FormatBool(component.OnVirtualAddress(p.Inventory, host)), host.Address.String()}
 		},
 	}
 }
