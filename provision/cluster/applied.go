@@ -118,6 +118,10 @@ func (c *Client) GrantsAccess(ctx context.Context, o resource.Object) bool {
 	if o.Kind != "Secret" {
 		return o.Group() == "rbac.authorization.k8s.io" && strings.HasSuffix(o.Kind, "Binding")
 	}
-	_, live, _ := c.resolve(ctx, o.ID())
+	var live *unstructured.Unstructured
+	_ = c.retry(ctx, "read "+o.Title(), nil, func(ctx context.Context) (err error) {
+		_, live, err = c.resolve(ctx, o.ID())
+		return err
+	})
 	return live != nil && IsToken(live)
 }

@@ -98,7 +98,7 @@ func restartProxies(ctx context.Context, s *step.Session, urls map[string]string
 		group.Go(func() error {
 			facts, err := ask(ctx, s, resource.Process{Host: host, Unit: proxyUnit})
 			unit, _ := facts.Unit(proxyUnit)
-			if _, stays := s.Fleet.Inventory.Host(host); !stays && !unit.Running() { // this run may have removed it
+			if _, stays := s.Fleet.Inventory.Host(host); !stays && err == nil && !unit.Running() { // this run may have removed it
 				return nil
 			}
 			if err == nil && unit.Running() && unit.Age > time.Since(serverStart) {
@@ -135,7 +135,8 @@ func hasSynced(ctx context.Context, s *step.Session, host, url string) bool {
 	for _, m := range lastSync.FindAllSubmatch(metrics, -1) {
 		synced[string(m[1])] = true
 	}
-	return synced[""] || synced["IPv4"] && (synced["IPv6"] || !s.Fleet.Inventory.DualStack())
+	onlyV6 := s.Fleet.Inventory.Cluster.ServiceCIDR.Addr().Is6()
+	return synced[""] || (synced["IPv4"] || onlyV6) && (synced["IPv6"] || !onlyV6 && !s.Fleet.Inventory.DualStack())
 }
 
 var lastSync = regexp.MustCompile(`(?m)^kubeproxy_sync_proxy_rules_last_timestamp_seconds(?:\{ip_family="(\w+)"\})? [1-9]`)

@@ -65,7 +65,7 @@ func (ap *Appliers) forgetAgain(ctx context.Context, c *cluster.Client) (err err
 var formerAdministrator = resource.FormerAdministrator("", time.Time{}).Name
 
 // recordFormerAdministrators only warns about an error, because a webhook may be down after a restore.
-func (ap *Appliers) recordFormerAdministrators(ctx context.Context, revoked []resource.ID) {
+func (ap *Appliers) recordFormerAdministrators(ctx context.Context, revoked []resource.ID, restored []resource.Object) {
 	var names []string
 	for _, id := range revoked {
 		if name, ok := resource.AdministratorOf(id); ok {
@@ -73,11 +73,11 @@ func (ap *Appliers) recordFormerAdministrators(ctx context.Context, revoked []re
 		}
 	}
 	for _, id := range ap.unmanaged { // the backup may lack these records
-		if _, name, ok := strings.Cut(id, "/"+formerAdministrator); ok && !slices.Contains(names, name) {
+		if _, name, ok := strings.Cut(id, "/"+formerAdministrator); ok && !slices.ContainsFunc(restored, func(o resource.Object) bool { return string(o.ID()) == id }) {
 			names = append(names, name)
 		}
 	}
-	for _, name := range names {
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
 		if err := ap.Patch(ctx, func(ctx context.Context, c *cluster.Client) error {
 			return c.ApplyObject(ctx, resource.FormerAdministrator(name, time.Now()), nil)
 		}); err != nil {

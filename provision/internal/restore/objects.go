@@ -110,7 +110,7 @@ func (ap *Appliers) sortOut(ctx context.Context, handedOver bool) error {
 	if err = errors.Join(err, ap.forgetAgain(ctx, c)); err != nil {
 		return err
 	}
-	ap.recordFormerAdministrators(ctx, revoked)
+	ap.recordFormerAdministrators(ctx, revoked, found.Objects)
 	maps.DeleteFunc(records, func(id resource.ID, _ fact.Record) bool {
 		return !returned[identityOf(id)] || slices.Contains(revoked, id)
 	})
