@@ -112,11 +112,15 @@ func initFits(t *testing.T, w *world) {
 	}
 }
 
-// installProposal runs init and apply. The proposal must have the given network.
-func (w *world) installProposal(t *testing.T, network string, logins []string) {
+// installProposal runs init and apply. The proposal must have the given network. The lab does not
+// set the attributes in defaults.
+func (w *world) installProposal(t *testing.T, network string, logins []string, defaults ...string) {
 	t.Helper()
 	w.inventory = filepath.Join(w.dir, "proposed.hcl")
 	t.Log(w.init(t, w.inventory, logins...))
+	for _, name := range defaults {
+		w.shell(t, "sed -i /"+name+"/d proposed.d/lab.hcl")
+	}
 	version := fmt.Sprintf("network %q {\n  policies_version = %q\n}\n", network, components.Default().KubeRouter)
 	w.put(t, "proposed.d/network.hcl", []byte(version), 0o600)
 	w.apply(t)
@@ -129,6 +133,7 @@ func (w *world) installProposal(t *testing.T, network string, logins []string) {
 func TestExamplesInit(t *testing.T) {
 	partOf(t, "examples")
 	inMirror(t, (*components.Builder).BuildKubeRouter)
+	inMirror(t, (*components.Builder).BuildRunc)
 	w := newWorld(t, "e2e-init", kubernetes("vip")...)
 	w.dropForeignSources(t)
 	w.allowDocumentedPorts(t)
@@ -138,7 +143,7 @@ func TestExamplesInit(t *testing.T) {
 		logins = append(logins, "operator@"+addresses[host])
 	}
 	withFlannel(t)
-	w.installProposal(t, "flannel", logins)
+	w.installProposal(t, "flannel", logins, "runc_version")
 	if nodes := w.mustKubectl(t, "get", "nodes", "-o", "jsonpath={.items[*].metadata.name}{.items[*].spec.taints}"); nodes != "debian-1 debian-2 debian-3" {
 		t.Errorf("nodes and taints: %s", nodes)
 	}

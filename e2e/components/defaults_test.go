@@ -15,7 +15,7 @@ import (
 func TestLabRunsDefaultVersions(t *testing.T) {
 	exceptions := map[string]string{
 		"containerd 2.3.8 for 2.3.9":   "it needs github.com/containerd/callscreen, which the module proxy lacks",
-		"runc 1.1.5 for 1.5.4":         "a build with seccomp needs a C toolchain for each architecture, so the lab uses Debian's package",
+		"runc 1.1.5 for 1.5.4":         "`make lab` needs no C toolchain with Debian's package; TestExamplesInit builds and runs the default",
 		"kube-router 2.1.0 for 2.11.1": "the module proxy has no newer version",
 		"Traefik 3.7.1 for 3.7.13":     "conda-forge has no newer version, and the module proxy lacks its dependencies",
 	}
@@ -31,7 +31,7 @@ func TestLabRunsDefaultVersions(t *testing.T) {
 	tag := func(image string) string { return strings.TrimPrefix(image[strings.LastIndex(image, ":")+1:], "v") }
 	for name, v := range map[string][2]string{
 		"etcd": {lab.Etcd, inv.Etcd.Version}, "containerd": {lab.Containerd, inv.Runtime.Version}, "runc": {lab.Runc, inv.Runtime.RuncVersion},
-		"CNI": {lab.CNI, inv.Runtime.CNIVersion}, "CoreDNS": {lab.CoreDNS, inv.DNS.Version}, "pause": {lab.Pause, tag(inv.Runtime.SandboxImage)},
+		"BuildRunc": {defaultRunc, inv.Runtime.RuncVersion}, "CNI": {lab.CNI, inv.Runtime.CNIVersion}, "CoreDNS": {lab.CoreDNS, inv.DNS.Version}, "pause": {lab.Pause, tag(inv.Runtime.SandboxImage)},
 		"flannel": {lab.Flannel, inv.Network.Version}, "kube-router": {lab.KubeRouter, inv.Network.PoliciesVersion}, "Traefik": {traefikVersion, tag(Traefik)},
 	} {
 		difference := name + " " + v[0] + " for " + v[1]

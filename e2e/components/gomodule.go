@@ -28,6 +28,7 @@ type goModule struct {
 	Names    map[string]string // maps an import path to a binary name that replaces the default name
 	X        map[string]string // string variables set by the linker
 	CGO      bool              // whether to enable cgo; the binary is still linked statically
+	Tags     string            `json:",omitempty"`
 	Target   target            `json:",omitempty"`
 	// Shared selects sharedModules. They are not in the cache key, because an update of kinstall's
 	// dependencies does not justify minutes of rebuilding.
@@ -98,7 +99,7 @@ func (m goModule) build(ctx context.Context, w *workshop) (string, error) {
 		}
 		programs = append(slices.Clone(programs), ownModule)
 	}
-	argv := []string{"go", "build", "-trimpath", m.gcflags(), "-ldflags", m.ldflags(), "-o", bin + "/"}
+	argv := []string{"go", "build", "-trimpath", "-tags=" + m.Tags, m.gcflags(), "-ldflags", m.ldflags(), "-o", bin + "/"}
 	if _, err := w.run(ctx, command{dir: dir, env: m.env(), argv: append(argv, programs...)}); err != nil {
 		return "", err
 	}

@@ -29,3 +29,20 @@ func runcPiece(v Versions, t target, packages *debian) piece {
 		},
 	}
 }
+
+const defaultRunc = "1.5.4"
+
+// BuildRunc adds kinstall's default runc to the mirror. It needs gcc, pkg-config and libseccomp-dev.
+func (b *Builder) BuildRunc(ctx context.Context) (Mirror, error) {
+	const module = "github.com/opencontainers/runc"
+	build := goModule{Require: []moduleVersion{{module, "v" + defaultRunc}}, Programs: []string{module}, CGO: true, Tags: "seccomp,netgo,osusergo"}
+	p := runcPiece(Versions{Runc: defaultRunc}, native, nil)
+	p.recipe, p.build = build, func(ctx context.Context, w *workshop) error {
+		bin, err := build.build(ctx, w)
+		if err != nil {
+			return err
+		}
+		return os.Rename(filepath.Join(bin, "runc"), w.file(p.files[0].Path))
+	}
+	return b.fill(ctx, []piece{p})
+}

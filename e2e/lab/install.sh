@@ -62,6 +62,8 @@ vagrant             | vagrant             | test-lab test-vm        | TestVagran
 docker-registry     | docker-registry     | test-access             | TestRegistryLogins
 strace              | strace              | e2e fault               | lab faults, TestStateDiagnoses
 gcc                 | gcc                 | cgo                     | the race detector, and tests of flannel and of the NVIDIA runtime
+pkg-config          | pkg-config          | test-examples           | TestExamplesInit, which builds runc
+-                   | libseccomp-dev      | test-examples           | TestExamplesInit, which builds runc
 -                   | libc6-dev           | cgo                     | the race detector, and tests of flannel and of the NVIDIA runtime
 micromamba          | micromamba          | test-addons test-recipes | TestAddons, TestReadyAddons, TestRecipe*
 '
@@ -76,7 +78,7 @@ sets() {
 	test-vm) echo lab e2e vm arm64 ;;
 	test-newcomer) echo lab vm ;;
 	test-networks | test-addons | test-examples | test-operations | bench) echo lab e2e cgo ;;
-	test-all) echo unit lab e2e cgo test-lab test-access test-addons ;;
+	test-all) echo unit lab e2e cgo test-lab test-access test-addons test-examples ;;
 	test-release) echo lab e2e vm arm64 test-vm ;;
 	test-*) echo lab e2e ;;
 	esac
