@@ -43,7 +43,7 @@ func TestDiffOfFirstInstallation(t *testing.T) {
 
 func TestDiffExitCodes(t *testing.T) {
 	th := newTestHarness(t)
-	for name, more := range map[string]string{"valid": "", "invalid": "dns { replica = 3 }\n", "later": "rollout { drain = false }\n"} {
+	for name, more := range map[string]string{"valid": "", "invalid": "rollout { drains = false }\n", "later": "rollout { drain = false }\n"} {
 		write(t, name+".hcl", string(inventory.Starter())+more)
 	}
 	for _, c := range []struct {

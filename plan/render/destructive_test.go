@@ -21,8 +21,8 @@ func TestDestructiveChangesComeFirst(t *testing.T) {
 		if at := strings.Index(printed, want); at < 0 || at > strings.Index(printed, "deletes: ") {
 			t.Errorf("%s does not list the removal before other risks", name)
 		}
-		if format.Pages && !strings.HasPrefix(printed, "# risks\n  ! ") {
-			t.Errorf("the plan does not begin with its destructive changes:\n%s", printed)
+		if _, rest, _ := strings.Cut(printed, "\n\n"); format.Pages && !strings.HasPrefix(rest, "# risks\n  ! ") {
+			t.Errorf("the destructive changes do not follow the summary:\n%s", printed)
 		}
 	}
 	if printed := rendered(t, func(w io.Writer) error { return render.Reminder(w, doc, render.Options{}) }); !strings.Contains(printed, want) {

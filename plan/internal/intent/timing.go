@@ -36,7 +36,7 @@ var timings = []struct{ rules, when string }{
 	{"step.hosts step.roles step.labels load_balancer.listen.roles load_balancer.listen.labels", "on each host that matches, now or later"},
 	{"preparation.set_hostname host.hostname", "on a machine that has another hostname"},
 	{"authentication.allow_static_tokens authorization.allow_abac cluster.imported_from network.addon", "in every plan and apply"},
-	{"etcd.direct", "with more than one etcd member"},
+	{"etcd.direct", "with three or more etcd members"},
 	{"step.before step.after", "when the step runs"},
 }
 

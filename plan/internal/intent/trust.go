@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"k8s.io/client-go/metadata"
-
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/resource"
 )
@@ -91,15 +89,15 @@ func (s *summarizer) scripts() (hosts groups) {
 }
 
 var (
-	// metadata matches the field of an object that a new version of a chart always changes.
-	metadata     = regexp.MustCompile(`(?m)^metadata:.*\n(?: .*\n)*`)
-	accessGroups = regexp.MustCompile(`(?m)^(apiVersion: |object:)(rbac\.authorization|admissionregistration)\.k8s\.io/`)
+	// metadataField matches the field of an object that a new version of a chart always changes.
+	metadataField = regexp.MustCompile(`(?m)^metadata:.*\n(?: .*\n)*`)
+	accessGroups  = regexp.MustCompile(`(?m)^(apiVersion: |object:)(rbac\.authorization|admissionregistration)\.k8s\.io/`)
 )
 
 // accessIn returns the roles, bindings and admission rules in a manifest.
 func accessIn(manifest string) string {
 	documents := slices.DeleteFunc(strings.Split(manifest, "---\n"), func(document string) bool { return !accessGroups.MatchString(document) })
-	return metadata.ReplaceAllString(strings.Join(documents, ""), "")
+	return metadataField.ReplaceAllString(strings.Join(documents, ""), "")
 }
 
 // permissions names the objects of add-ons that change who has access.

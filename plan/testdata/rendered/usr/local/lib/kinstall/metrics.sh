@@ -25,6 +25,16 @@ reboot_check() (
 			exit
 		fi
 	done
+	# A process with another root is in a container, unless it belongs to a service, as
+	# HAProxy's workers do. /usr/local has kinstall's own binaries.
+	replaced=$(timeout 30 grep -a -s -H -m 1 -E ' r-xp [^/]*/(usr/)?(lib[^/]*|s?bin)/.* \(deleted\)$' "$4"/[0-9]*/maps)
+	if [ $? = 124 ]; then echo 'unknown the processes could not be read within 30 s'; fi
+	printf '%s\n' "$replaced" | while IFS= read -r line; do
+		process=${line%%/maps:*} file=${line#* /}
+		if [ "$process/root" -ef / ] || grep -qs ':/system\.slice/[^/]*\.service$' "$process/cgroup"; then
+			echo "required $(cat "$process/comm") uses the replaced /${file% (deleted)}"
+		fi
+	done | grep -a -m 1 . && exit
 	if command -v needs-restarting >/dev/null; then
 		said=$(timeout 60 needs-restarting -r 2>&1) && exit
 	elif command -v dnf >/dev/null; then
@@ -64,7 +74,7 @@ metrics() {
 	echo "kinstall_local_snapshot_timestamp_seconds ${taken:-0}"
 
 	gauge reboot_required '1 if this host needs a reboot.'
-	echo "kinstall_local_reboot_required $(reboot_check /dev/null /run/reboot-required /boot | grep -c '^required ')"
+	echo "kinstall_local_reboot_required $(reboot_check /dev/null /run/reboot-required /boot /proc | grep -c '^required ')"
 }
 
 metrics >kinstall.new && mv kinstall.new kinstall.prom
