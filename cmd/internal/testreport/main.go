@@ -67,13 +67,16 @@ func (o options) run(args []string, out io.Writer) error {
 func (o options) test(r *record, args []string, out io.Writer) error {
 	packages := slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return !strings.HasPrefix(arg, "./") })
 	command := strings.Join(append([]string{o.target}, packages...), " ")
+	if i := slices.Index(args[:len(args)-1], "-run"); i >= 0 {
+		command += " -run " + args[i+1]
+	}
 	passed := r.passed(command)
 	if slices.Contains(passed, "") {
 		fmt.Fprintf(out, "%s has passed before\n", command)
 		return nil
 	}
 	// -skip can't tell two packages' tests of the same name apart.
-	if len(passed) > 0 && !r.failedOutsideTests(command) && len(packages) == 1 && !strings.HasSuffix(command, "...") {
+	if len(passed) > 0 && !r.failedOutsideTests(command) && len(packages) == 1 && !strings.HasSuffix(packages[0], "...") {
 		args = append([]string{"-skip", "^(" + strings.Join(passed, "|") + ")$"}, args...)
 	}
 	test, started := exec.Command("go", append([]string{"test", "-json"}, args...)...), time.Now()
@@ -86,7 +89,9 @@ func (o options) test(r *record, args []string, out io.Writer) error {
 		return err
 	}
 	var unsaved error
+	results := len(passed)
 	save := func(one result) {
+		results++
 		one.Command, one.Commit = command, o.commit
 		unsaved = cmp.Or(unsaved, r.add(one))
 	}
@@ -102,7 +107,10 @@ func (o options) test(r *record, args []string, out io.Writer) error {
 		fmt.Fprintf(out, "These tests were skipped without an accepted reason:\n%s", strings.Join(skipped, ""))
 		whole.Result = "skip"
 	}
-	if err = test.Wait(); err != nil {
+	if err = test.Wait(); err == nil && results == 0 && o.record != "" {
+		fmt.Fprintln(out, "No test has run.")
+		whole.Result = "skip"
+	} else if err != nil {
 		whole.Result = "fail"
 	} else if len(skipped) > 0 && os.Getenv("KINSTALL_E2E") == "required" {
 		err = errors.New("KINSTALL_E2E requires all tests")

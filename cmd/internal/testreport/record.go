@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/kinstall/kinstall/internal/english"
 )
 
 // subject is a top-level test. Without Package and Test, it is a whole `go test` command.
@@ -41,6 +44,9 @@ func readRecord(path string) (*record, error) {
 		if json.Unmarshal(line, &one) == nil { // a power failure can leave half a line, whose test runs again
 			r.results = append(r.results, one)
 		}
+	}
+	if whole := bytes.LastIndexByte(content, '\n') + 1; whole < len(content) {
+		return r, os.Truncate(path, int64(whole))
 	}
 	return r, nil
 }
@@ -125,12 +131,16 @@ func (r *record) summarize(out io.Writer, targets []string) (ok bool) {
 		}
 		fmt.Fprintf(out, "%s: %s (%s, at %s)\n", verdict, name, time.Duration(one.Seconds)*time.Second, one.Commit)
 	}
-	for _, target := range targets {
+	for _, one := range r.results { // those of an earlier run with other targets
+		target, _, _ := strings.Cut(one.Command, " ")
+		targets = append(targets, target)
+	}
+	for _, target := range slices.Compact(slices.Sorted(slices.Values(targets))) {
 		if !slices.ContainsFunc(r.results, func(one result) bool { return one.Test == "" && strings.HasPrefix(one.Command, target+" ") }) {
 			fmt.Fprintf(out, "NOT RUN: %s\n", target)
 			open++
 		}
 	}
-	fmt.Fprintf(out, "%d tests have passed, at %s.\n", passed, strings.Join(commits, ", "))
+	fmt.Fprintf(out, "%s passed, at %s.\n", english.Agree(passed, "test has", "tests have"), cmp.Or(strings.Join(commits, ", "), "any commit"))
 	return open == 0 && passed > 0
 }
