@@ -71,7 +71,7 @@ func TestEffectiveContainerd(t *testing.T) {
 					h.write(dropIn, c.dropIn)
 				}
 				if c.unread {
-					h.replace("etc/containerd/config.toml", imports, "")
+					h.replace("etc/containerd/config.toml", imports, "imports = []") // the nodes report 2.3.9, which imports by default
 				}
 			}
 			r := must(cluster.read(""))
