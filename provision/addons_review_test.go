@@ -31,8 +31,8 @@ func reviewedUpgrade(t *testing.T, w *addonWorld) {
 			w.manifest(t, "generated", "{apiVersion: v1, kind: ConfigMap, metadata: {name: generated-"+hash+"}, data: {b: "+value+"}}")}
 	}
 	w.apply(t, blocks("one", "2b4c5d6f7g")...)
-	shows(t, w.apply(t, blocks("two", "8h9k2m4t5b")...), "runs the hook ConfigMap migration", "+   to: two", "-   a: one", "-   b: one", "id (known after apply) and two")
-	shows(t, w.look(t, blocks("three", "8h9k2m4t5b")...), "-   to: two")
+	shows(t, w.apply(t, blocks("two", "8h9k2m4t5b")...), "runs the hook ConfigMap migration", "+ to: two", "- a: one", "- b: one", "id (known after apply) and two")
+	shows(t, w.look(t, blocks("three", "8h9k2m4t5b")...), "- to: two")
 }
 
 // offlineUpgrade compares the rendering of `kinstall diff` with the objects that `helm upgrade` leaves.
