@@ -93,3 +93,12 @@ func TestSignalsWhilePaging(t *testing.T) {
 		}
 	}
 }
+
+func TestPromptAfterPagerHasTheTotals(t *testing.T) {
+	th := paged(t, "cat >/dev/null")
+	th.console.Size = func() (int, int, error) { return 80, 3, nil }
+	th.console.In, th.console.InTerminal = strings.NewReader("no\n"), true
+	if th.run("apply", "lab.hcl"); !strings.Contains(th.out.String(), "Plan: ") || strings.Contains(th.out.String(), "kinstall.conf") {
+		t.Errorf("after the pager:\n%s%s", th.out.String(), th.err.String())
+	}
+}
