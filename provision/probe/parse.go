@@ -180,7 +180,7 @@ func parseCondition(text []byte) (any, error) {
 		return nil, fmt.Errorf("the answer has %d lines, and at most %d are read", len(all), conditionLines)
 	}
 	for i := range all {
-		all[i] = shortened(all[i])
+		all[i] = clean.Lines(all[i])
 	}
 	return all, nil
 }

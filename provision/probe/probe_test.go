@@ -1076,6 +1076,10 @@ func TestConditions(t *testing.T) {
 }
 
 func TestLongConditionIsNotCut(t *testing.T) {
+	line := strings.Repeat("x", 2*maxMessage)
+	if answer, err := parseCondition([]byte(line + "\n")); !cmp.Equal(answer, []string{line}) {
+		t.Errorf("a long line is %v, with the error %v", answer, err)
+	}
 	for _, n := range []int{10_000, conditionLines + 1} {
 		answer, err := parseCondition(bytes.Repeat([]byte("source\n"), n))
 		if got, _ := answer.([]string); len(got) != n && (err == nil || n <= conditionLines) {
