@@ -40,8 +40,13 @@ func droppedPodAddresses(t *testing.T, w *world) {
 	}
 	w.shell(t, "iptables -A FORWARD -p icmp -j DROP")
 	defer w.shell(t, "iptables -D FORWARD -p icmp -j DROP")
-	if r := w.mustRun(t, "plan", "-json", w.inventory); !strings.Contains(r.stdout, "could not check whether the network forwards") || !strings.Contains(r.stdout, "could not check the path MTU") {
-		t.Errorf("without ICMP: %.3000s", r)
+	w.ssh(t, "huashan", "echo search lab.example >>/etc/resolv.conf") // the lab has no DNS server
+	defer w.ssh(t, "huashan", "sed -i /^search/d /etc/resolv.conf")
+	r := w.mustRun(t, "plan", "-json", w.inventory)
+	for _, what := range []string{"whether the network forwards", "the path MTU", "for wildcard DNS"} {
+		if !strings.Contains(r.stdout, "could not check "+what) {
+			t.Errorf("the plan does not say that it could not check %s: %.3000s", what, r)
+		}
 	}
 }
 

@@ -36,8 +36,14 @@ grep -s '^nameserver' "$f"`,
 			State:  "a `search` domain in /etc/resolv.conf resolves names that don't exist (wildcard DNS): pods inherit the domain and would get wrong addresses for external names",
 			Remedy: "remove the domain from `search`; this check is only a warning",
 			on:     component.OnNodes,
+			// getent exits with 2 even if no DNS server is reachable. Only bash prints the cause.
 			Script: beforeInstall + `grep -qs -E '^(search|domain)[[:blank:]]+[^.[:blank:]]' /etc/resolv.conf || exit
-{ timeout 5 getent ahostsv4 kinstall-asks-for-a-name-that-nobody-has || [ $? = 2 ] || echo "` + unknown + `for wildcard DNS (no DNS server answers)"; } | head -n 1`,
+name=kinstall-asks-for-a-name-that-nobody-has
+case $(LC_ALL=C timeout 5 bash -c ": </dev/udp/$name/9 && echo resolved" 2>&1) in
+*"not known"* | *"No address"*) ;;
+*resolved | *connect:*) timeout 5 getent ahosts "$name" | head -n 1 ;;
+*) echo "` + unknown + `for wildcard DNS (no DNS server answers)" ;;
+esac`,
 			evaluate: func(_ *model.Index, host inventory.Host, lines []string, _ fact.Host) []model.Problem {
 				address, _, _ := strings.Cut(lines[0], " ")
 				return []model.Problem{{Code: "wildcard-search-domain", Host: host.Name, Summary: fmt.Sprintf("a `search` domain in its /etc/resolv.conf resolves names that don't exist (to %s): pods would get that address for names outside the cluster; remove the domain from `search`", address), Hint: ""}}

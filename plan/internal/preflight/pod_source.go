@@ -34,20 +34,29 @@ func SourceRing(senders []SourceTest) []SourceTest {
 	return ring
 }
 
-// SourceTests returns the tests between the hosts that are not installed yet.
+// SourceTests returns the tests between the hosts that are not installed yet. A single new host sends
+// to an installed one.
 func SourceTests(p *model.Index, observed model.Observed) []SourceTest {
 	if !p.Inventory.Network.Direct() {
 		return nil
 	}
-	var senders []SourceTest
+	var senders, installed []SourceTest
 	for _, name := range p.Hosts() {
 		row, _ := p.AddressRow(name)
 		subnet, err := netip.ParsePrefix(row.PodSubnet)
 		host, _ := p.Host(name)
 		facts := observed.Hosts[name].Facts.Host
-		if err == nil && host.Address.Is4() && subnet.Addr().Is4() && len(facts.State.Resources) == 0 && facts.Holders[host.Address.String()] != "" {
-			senders = append(senders, SourceTest{From: name, FromAddress: host.Address, Pod: subnet.Addr().Next().Next()})
+		if err != nil || !host.Address.Is4() || !subnet.Addr().Is4() || facts.Holders[host.Address.String()] == "" {
+			continue
 		}
+		if test := (SourceTest{From: name, FromAddress: host.Address, Pod: subnet.Addr().Next().Next()}); len(facts.State.Resources) == 0 {
+			senders = append(senders, test)
+		} else {
+			installed = append(installed, test)
+		}
+	}
+	if len(senders) == 1 && len(installed) > 0 {
+		return SourceRing(append(senders, installed[0]))[:1]
 	}
 	return SourceRing(senders)
 }
