@@ -220,7 +220,7 @@ spec:
 			w.apply(t)
 			w.unchanged(t)
 			w.edit(t, `"hello"`, `"welcome"`)
-			if r := w.apply(t); !strings.Contains(r.stdout, "welcome") {
+			if r := w.apply(t); !strings.Contains(r.stdout, "greeting: welcome") {
 				t.Errorf("the plan does not show the change: %s", r)
 			}
 			w.unchanged(t)

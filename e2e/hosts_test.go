@@ -291,7 +291,7 @@ func workerLeaves(t *testing.T, s *hostsStory) {
 // The method cleared checks that kinstall's processes and files are gone from a host.
 func (s *hostsStory) cleared(t *testing.T, host string) {
 	t.Helper()
-	if left := s.ssh(t, host, "pidof kubelet kube-proxy containerd kube-apiserver kube-controller-manager kube-scheduler httpd || true"); left != "" {
+	if left := s.ssh(t, host, "pidof kubelet kube-proxy containerd haproxy kube-apiserver kube-controller-manager kube-scheduler httpd || true"); left != "" {
 		t.Errorf("%s: still running: %s", host, left)
 	}
 	if left := s.ssh(t, host, "ls -d /usr/local/bin/kubelet /etc/haproxy/kinstall-etcd* /etc/kubernetes/kubelet.conf /etc/kubernetes/manifests/* /etc/kubernetes/pki/ca.crt /etc/systemd/system/kubelet.service 2>/dev/null || true"); left != "" {

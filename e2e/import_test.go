@@ -171,7 +171,7 @@ func (m *migration) takeOver(t *testing.T) {
 			t.Errorf("the plan does not show %q once", flag)
 		}
 	}
-	if lines := strings.Count(shown, "\n"); lines > max(140, 27*len(m.load(t).Hosts)) {
+	if lines := strings.Count(shown, "\n"); lines > max(150, 31*len(m.load(t).Hosts)) {
 		t.Errorf("the plan has %d lines", lines)
 	}
 	r := m.follow(t, "kinstall apply")

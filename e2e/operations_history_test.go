@@ -165,7 +165,7 @@ func TestOperationsHistory(t *testing.T) {
 			mixed.edit(t, "10.89.0.12", "10.89.0.13")
 			r := mixed.run(t, "apply", "-yes", mixed.inventory)
 			said := strings.Join(strings.Fields(r.stdout+r.stderr), " ")
-			if r.code != 1 || !strings.Contains(said, `10.89.0.13 was installed as host "songshan"`) || !strings.Contains(said, `10.89.0.12 was installed as host "huashan"`) || strings.Contains(said, "set_hostname") {
+			if r.code != 1 || !strings.Contains(said, `10.89.0.13 was installed as host "songshan"`) || !strings.Contains(said, `10.89.0.12 was installed as host "huashan"`) || strings.Contains(said, "rename the machine") {
 				t.Fatalf("swapped addresses: %s", r)
 			}
 		}

@@ -115,6 +115,10 @@ func TestAvailabilityWorkloads(t *testing.T) {
 	tell(t, []chapter{
 		{"installed", func(t *testing.T) {
 			w.apply(t)
+			// kunlun and taishan can't share a batch if they run both CoreDNS replicas.
+			w.mustKubectl(t, "drain", "kunlun", "--pod-selector=k8s-app=kube-dns", "--request-timeout=1m")
+			w.awaitWorkloads(t, "kube-system", "deployment/coredns")
+			w.mustKubectl(t, "uncordon", "kunlun")
 			delay(t, "kunlun", "db", 0)
 			delay(t, "wudang", "db", 0)
 			delay(t, "taishan", "single", 0)
