@@ -70,3 +70,36 @@ func causesOfOutages(t *testing.T, w *addonWorld) {
 		failsWith(t, errors.New(<-log), "grown is back")
 	}
 }
+
+// Kubernetes deletes the pods of a namespace before their controllers.
+func deletedNamespace(t *testing.T, w *addonWorld) {
+	w.createObjects(t, `apiVersion: v1
+kind: List
+items:
+- {apiVersion: v1, kind: Node, metadata: {name: a}}
+- {apiVersion: v1, kind: Namespace, metadata: {name: preview}}
+- {apiVersion: v1, kind: ServiceAccount, metadata: {name: default, namespace: preview}}
+- {apiVersion: v1, kind: Service, metadata: {name: s, namespace: preview}, spec: {clusterIP: None}}
+- {apiVersion: apps/v1, kind: StatefulSet, metadata: {name: s, namespace: preview}, spec: {selector: {matchLabels: {a: b}},
+   template: {metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: i}]}}}}
+- {apiVersion: v1, kind: Pod, spec: {nodeName: a, containers: [{name: c, image: i}]},
+   metadata: {name: s-0, namespace: preview, ownerReferences: [{apiVersion: apps/v1, kind: StatefulSet, name: s, uid: "1", controller: true}]}}
+- {apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, metadata: {name: s, namespace: preview, labels: {kubernetes.io/service-name: s}},
+   addressType: IPv4, endpoints: [{addresses: [10.1.0.1], nodeName: a, targetRef: {kind: Pod, name: s-0}}]}`)
+	defer w.kubectl(t, "-n preview delete statefulsets,services --all")
+	w.setStatus(t, "-n preview pod/s-0", readiness("True"))
+	s, _ := w.session(t, `rollout { recovery_timeout = "5s" }`)
+	log := make(chan string, 20)
+	s.Fleet.Options.Log = func(line string) { log <- line }
+	m, batch, quiet := &drain.Maintenance{Session: s}, plan.Rollout{Batch: []string{"a"}}, func(string) {}
+	if err := errors.Join(s.WatchServices(t.Context()), m.Begin(t.Context(), "a", batch, quiet)); err != nil {
+		t.Fatal(err)
+	}
+	defer s.Services.Stop()
+	w.kubectl(t, "delete namespace preview --wait=false")
+	w.kubectl(t, "-n preview delete --force pod/s-0 endpointslice/s")
+	failsWith(t, errors.New(<-log), "StatefulSet preview/s "+endpoints.ChangedByOwner)
+	if err := m.End(t.Context(), "a", batch, quiet); err != nil {
+		t.Error(err)
+	}
+}

@@ -204,7 +204,7 @@ func (w workload) desired(ctx context.Context, c *cluster.Client) int {
 	if err != nil {
 		return w.Ready
 	}
-	if owner == nil || owner.GetDeletionTimestamp() != nil || w.Template != "" && w.Template != templateOf(owner) {
+	if owner == nil || owner.GetDeletionTimestamp() != nil || w.Template != "" && w.Template != templateOf(owner) || endpoints.IsNamespaceDeleted(ctx, c, w.Namespace) {
 		return 0
 	}
 	if replicas, set, _ := unstructured.NestedInt64(owner.Object, "spec", "replicas"); set {

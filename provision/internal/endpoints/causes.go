@@ -65,6 +65,13 @@ func (w *Watcher) unwanted(ctx context.Context, o origin) bool {
 	return scalable && replicas == 0 || edited && strategy == "RollingUpdate" && partition == 0 && o.revision != "" && revision != o.revision
 }
 
+// IsNamespaceDeleted reports whether the API confirms that a namespace is terminating or gone. Such a
+// namespace loses its pods before their controllers.
+func IsNamespaceDeleted(ctx context.Context, c *cluster.Client, namespace string) bool {
+	found, err := c.One(ctx, cluster.Selection{APIVersion: "v1", Kind: "Namespace", Name: namespace})
+	return err == nil && (found == nil || found.GetDeletionTimestamp() != nil)
+}
+
 // readOrigins reads the pods and controllers that exist when the watch begins.
 func (w *Watcher) readOrigins(ctx context.Context) error {
 	w.generations = map[types.UID]int64{}
@@ -122,7 +129,7 @@ func (w *Watcher) excused(ctx context.Context, last []podName) bool {
 	for _, name := range last {
 		known, _ := w.origins.Load(name)
 		switch o, _ := known.(origin); {
-		case w.unwanted(ctx, o):
+		case w.unwanted(ctx, o), IsNamespaceDeleted(ctx, w.client, name.namespace):
 			reasons[o.workload] = ChangedByOwner
 		case !w.limits.WasReady(o.workload) && hasCrashed(w.readPod(ctx, name)): // one that worked may crash because of the run
 			reasons[o.workload] = crashLooping
