@@ -113,6 +113,7 @@ func podFact(pod *corev1.Pod) fact.NodePod {
 	return fact.NodePod{
 		Namespace: pod.Namespace, Name: pod.Name,
 		IgnoresCordon: toleratesCordon(pod) || NamesItsNode(pod),
+		Crashing:      IsCrashing(pod),
 		Bare:          metav1.GetControllerOf(pod) == nil,
 		EmptyDir:      slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.EmptyDir != nil }),
 		HostPort: slices.ContainsFunc(slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers), func(c corev1.Container) bool {
@@ -278,6 +279,13 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 	if ctx.Err() != nil {
 		return false, ctx.Err() // keep the result of the last complete poll
 	}
+	staying := 0
+	for i := range pods {
+		if budgets[i] && !IsServing(&pods[i]) && slices.Contains(d.guard.Broken, podFact(&pods[i]).String()) {
+			reasons[i], budgets[i] = "", false
+			staying++
+		}
+	}
 	d.waiting, d.budget, d.kept = nil, slices.Contains(budgets, true), kept
 	// Messages name only a few pods, so the pods that hold up the others come first.
 	var terminating, deferred []string
@@ -297,7 +305,7 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 	} else if others == 0 {
 		d.report("waiting for " + d.waiting[0])
 	}
-	return false, err
+	return staying == len(pods), err
 }
 
 // The wait reasons for a terminating pod, and for a pod that is evicted after all others.

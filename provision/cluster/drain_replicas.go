@@ -22,6 +22,9 @@ type Guard struct {
 	Services func(ctx context.Context, namespace string) (map[string][]string, error)
 	// Last reports whether the last pod of a subject is evicted only after all other pods. It may be nil.
 	Last func(subject string) bool
+	// Broken names the pods (NAMESPACE/NAME) that stay on the node if a budget forbids their eviction,
+	// and they are not ready.
+	Broken []string
 	// Check runs before each round of evictions, with the subjects that are at their limit. Its error
 	// ends the drain. It may be nil.
 	Check func(ctx context.Context, kept []string) error

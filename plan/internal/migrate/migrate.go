@@ -142,7 +142,7 @@ func (m *migration) addSteps(d *apply.Delta) {
 		add(name, resource.Migration{Checks: m.checks(i)}, &model.Rollout{Evacuate: name, Batch: []string{name}}, "drain the node, and recreate its remaining pods on Cilium")
 		node, _ := d.Observed.Cluster.Node(name)
 		d.Problems = append(d.Problems, preflight.BarePods(name, node.Pods)...)
-		d.Risks = append(d.Risks, preflight.BudgetRisks(d.Plan.Inventory, name, node.Pods)...)
+		d.Risks = append(d.Risks, preflight.BudgetRisks(d.Plan.Inventory, name, node.Pods, false)...)
 		drains = append(drains, []workload.Maintenance{{Node: name, Verb: "moves to Cilium", Drain: true, Rest: workload.Recreate}})
 	}
 	release.Step.After = model.SortedIDs(slices.Concat(release.Step.After, after))

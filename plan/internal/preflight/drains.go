@@ -42,23 +42,24 @@ func drained(p *model.Index, observed model.Observed) []resource.Node {
 
 // DrainRisks warns about pods that can't be evicted now because of a PodDisruptionBudget.
 func DrainRisks(v model.View) (risks []model.Problem) {
-	check := func(name string) {
+	check := func(name string, returns bool) {
 		found, _ := v.Observed.Cluster.Node(name)
-		risks = append(risks, BudgetRisks(v.Plan.Inventory, name, found.Pods)...)
+		risks = append(risks, BudgetRisks(v.Plan.Inventory, name, found.Pods, returns)...)
 	}
 	for _, node := range drained(v.Plan, v.Observed) {
-		check(node.Name)
+		check(node.Name, node.Schedule != resource.Drained)
 	}
 	for _, l := range v.Leaving {
 		if !l.Forgotten {
-			check(l.Name)
+			check(l.Name, false)
 		}
 	}
 	return risks
 }
 
 // BudgetRisks reports the pods whose disruption budget stops, or may stop, a run at the drain of a node.
-func BudgetRisks(inv *inventory.Inventory, node string, pods []fact.NodePod) (risks []model.Problem) {
+// If the node returns to service with the same pod network, a crash-looping pod can stay on it.
+func BudgetRisks(inv *inventory.Inventory, node string, pods []fact.NodePod, returns bool) (risks []model.Problem) {
 	for _, pod := range pods {
 		if pod.Budget == "" {
 			continue
@@ -73,6 +74,9 @@ func BudgetRisks(inv *inventory.Inventory, node string, pods []fact.NodePod) (ri
 			risk.Summary = fmt.Sprintf("the disruption budget %s may block the eviction of %s: the drain waits up to %s for its pods to become ready", pod.Budget, pod, limit)
 		case fact.BudgetManaged:
 			risk.Summary = fmt.Sprintf("the disruption budget %s may block the eviction of %s: the drain waits up to %s for its operator to react to the cordon", pod.Budget, pod, limit)
+		}
+		if pod.Crashing && returns && pod.Refusal != fact.BudgetsOverlap {
+			risk.Summary = fmt.Sprintf("the disruption budget %s forbids evicting the crash-looping pod %s, so it stays on the node", pod.Budget, pod)
 		}
 		risks = append(risks, risk)
 	}

@@ -207,7 +207,7 @@ func (b *builder) heldPackages(host string) []string {
 func (b *builder) checkDrain(name string) {
 	node, _ := b.Observed.Cluster.Node(name)
 	b.Problems = append(b.Problems, preflight.BarePods(name, node.Pods)...)
-	b.Risks = append(b.Risks, preflight.BudgetRisks(b.Plan.Inventory, name, node.Pods)...)
+	b.Risks = append(b.Risks, preflight.BudgetRisks(b.Plan.Inventory, name, node.Pods, true)...)
 }
 
 func reason(h candidate, r resource.Reboot) string {
