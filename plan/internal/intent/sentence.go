@@ -107,6 +107,9 @@ func (e Edit) difference() string {
 
 // sentence describes an edit with both values.
 func sentence(name string, e Edit) string {
+	if e.block && ruleOf(e.Setting) == "removed" { // its name is no noun
+		name = "the block " + name
+	}
 	var text string
 	switch {
 	case e.File != "":
