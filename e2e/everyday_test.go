@@ -115,6 +115,26 @@ until grep -q 's] .* etcd-restore ' log; do kill -0 $! || { cat log; exit 1; }; 
 		holds("notes orders theirs", false)
 		w.apply(t)
 	})
+	t.Run("a restore narrows the roles of bindings again, also in a renamed chart", func(t *testing.T) {
+		w.shell(t, `cp -r shop team-chart; sed s/theirs/in-chart/ theirs.yaml >team-chart/templates/all.yaml; sed s/theirs/in-file/ theirs.yaml >team.yaml
+sed s/theirs/stays/ theirs.yaml >stays/templates/role.yaml; sed s/stays/team/ stays/templates/all.yaml >>team-chart/templates/all.yaml`)
+		w.edit(t, "dns {", "addon \"old-name\" { chart = \"team-chart\" }\naddon \"team\" { manifests = [\"team.yaml\"] }\ndns {")
+		w.apply(t)
+		w.shell(t, "kinstall backup -clear -out wide.backup "+inventory+"; sed -i s/edit/view/ team.yaml team-chart/templates/all.yaml stays/templates/role.yaml")
+		w.mustKubectl(t, "delete", "rolebindings", "in-chart", "in-file", "stays")
+		w.edit(t, "old-name", "new-name")
+		w.apply(t)
+		t.Log(w.mustRun(t, "restore", "-yes", w.inventory, "wide.backup"))
+		narrowed := func() {
+			t.Helper()
+			if got := w.mustKubectl(t, "get", "rolebindings", "in-chart", "in-file", "stays", "-o", "jsonpath={..roleRef.name}"); got != "view view view" {
+				t.Errorf("the roles are %q", got)
+			}
+		}
+		narrowed()
+		etcdSays(t, w.apply(t).stdout, "- release default/old-name")
+		narrowed()
+	})
 	t.Run("a registry's password changes, and monitoring lacks it", func(t *testing.T) {
 		before := must(os.ReadFile(w.inventory))
 		w.edit(t, `runtime "containerd" {`, "runtime \"containerd\" {\nregistry \"registry.example\" {\nusername = \"a\"\npassword_file = \"password\"\n}")
@@ -177,6 +197,13 @@ func TestAvailabilityUntidy(t *testing.T) {
 	for _, name := range []string{"a", "b", "c"} {
 		w.put(t, name+".yaml", []byte(webServers("Deployment", name, name, "replicas: 2", "")), 0o600)
 	}
+	w.mustKubectl(t, "create", "pdb", "crashing", "--selector=app=crashing", "--min-available=1")
+	eventually(t, 2*time.Minute, "a crash loop", func() string {
+		if r := w.mustRun(t, "reboot", "-dry-run", w.inventory); !strings.Contains(oneLine(r.stdout), "it stays on the node") {
+			return r.String()
+		}
+		return ""
+	})
 	ctx, stop := context.WithCancel(t.Context())
 	var users sync.WaitGroup
 	defer users.Wait()

@@ -19,6 +19,7 @@ import (
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/resource"
+	"github.com/kinstall/kinstall/provision"
 	"github.com/kinstall/kinstall/provision/archive"
 )
 
@@ -161,7 +162,16 @@ func (a *app) restore(c *cli.Context) error {
 		return err
 	}
 	report, err := a.executePlan(c, s)
+	if err != nil && report != nil && slices.ContainsFunc(report.Results, endsRestore) {
+		a.resumeCommand = "kinstall apply " + r.File
+		fmt.Fprintln(a.Err, "The data is restored; do not repeat the restore. The unfinished add-ons still have the backup's objects and access rules.")
+	}
 	return a.reportResult(c, r.File, nil, s.Delta, report, err)
+}
+
+func endsRestore(r provision.Result) bool {
+	_, last := r.Item.Step.Resource.(resource.RestoredObjects)
+	return last && r.Kind == provision.Finished
 }
 
 // backupOf writes a backup file from the etcd member on the given host, and opens the file for the

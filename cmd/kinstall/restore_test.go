@@ -12,6 +12,7 @@ import (
 
 	"github.com/kinstall/kinstall/cmd/internal/exit"
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision"
 	"github.com/kinstall/kinstall/provision/archive"
 )
@@ -166,5 +167,18 @@ func TestRestoreUnpacks(t *testing.T) {
 	}
 	if code := th.run("restore", "-unpack", "restored", "lab.backup"); code != exit.Failure {
 		t.Error("it writes into a directory that is there")
+	}
+}
+
+// A second restore would discard the user's fix, and replace the data that -undo returns to.
+func TestRestoreContinuesWithApply(t *testing.T) {
+	th := backedUpLab(t)
+	th.fleet.apply = func(context.Context, *plan.Delta, func(provision.Event)) (*provision.Report, error) {
+		ended := plan.Item{Step: &plan.Step{Host: plan.Cluster, Resource: resource.RestoredObjects{}}, Change: &resource.Change{Action: resource.Update}}
+		return &provision.Report{Interrupted: true, Results: []provision.Result{{Kind: provision.Finished, Item: ended}}}, provision.ErrInterrupted
+	}
+	th.run("restore", "-yes", "lab.hcl", "lab.backup")
+	if said := th.err.String(); !strings.Contains(said, "resume with:\nkinstall apply lab.hcl\n") || !strings.Contains(said, "access rules") {
+		t.Errorf("it does not say how to continue: %s", said)
 	}
 }

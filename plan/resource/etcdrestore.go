@@ -164,7 +164,7 @@ func (RestoredObjects) Queries() []fact.Query { return nil }
 // Diff implements Resource.
 func (RestoredObjects) Diff(fact.Set) (Change, error) {
 	change := Change{Action: Update}
-	change.because(Follows, "access that the inventory no longer grants ends; the next plan has the other objects that come back")
+	change.because(Follows, "ends the access that the inventory no longer grants, and names other objects that come back")
 	return change, nil
 }
 

@@ -116,7 +116,7 @@ func IsToken(secret *unstructured.Unstructured) bool {
 // GrantsAccess reports whether an object is a binding or a token. A Secret that can't be read is neither.
 func (c *Client) GrantsAccess(ctx context.Context, o resource.Object) bool {
 	if o.Kind != "Secret" {
-		return o.Group() == "rbac.authorization.k8s.io" && strings.HasSuffix(o.Kind, "Binding")
+		return isBinding(o)
 	}
 	var live *unstructured.Unstructured
 	_ = c.retry(ctx, "read "+o.Title(), nil, func(ctx context.Context) (err error) {
@@ -124,4 +124,31 @@ func (c *Client) GrantsAccess(ctx context.Context, o resource.Object) bool {
 		return err
 	})
 	return live != nil && IsToken(live)
+}
+
+func isBinding(o resource.Object) bool {
+	return o.Group() == "rbac.authorization.k8s.io" && strings.HasSuffix(o.Kind, "Binding")
+}
+
+// RevokeOtherRole deletes a binding that grants another role than its manifest does, because Kubernetes
+// can't change the role. It does nothing for another object.
+func (c *Client) RevokeOtherRole(ctx context.Context, o resource.Object) error {
+	if !isBinding(o) || o.IfMissing || len(o.Manifest) == 0 {
+		return nil
+	}
+	want, err := decodeManifest(o.Manifest)
+	if err != nil {
+		return err
+	}
+	role := func(binding map[string]any) string {
+		ref, _, _ := unstructured.NestedStringMap(binding, "roleRef")
+		return ref["kind"] + "/" + ref["name"]
+	}
+	return c.retry(ctx, "replace "+o.Title(), isStartupError, func(ctx context.Context) error {
+		endpoint, live, err := c.resolve(ctx, o.ID())
+		if err != nil || live == nil || role(live.Object) == role(helm.KeepFields(want.Object, live.Object, o.Ignore)) {
+			return err
+		}
+		return endpoint.Delete(ctx, live.GetName(), metav1.DeleteOptions{})
+	})
 }

@@ -164,7 +164,7 @@ func (s steps) finish(g *order.Graph) {
 func restartControlPlane(g *order.Graph, served bool) {
 	for _, item := range g.Items {
 		pod, ok := item.Step.Resource.(resource.StaticPod)
-		if !ok || item.Change.Action != resource.NoOp {
+		if !ok || item.Change.Action != resource.NoOp && item.Change.Action != resource.Verify {
 			continue // the pod restarts anyway
 		}
 		found, err := g.Observed.Facts(item.Step.Host).Pod(pod.Name)
@@ -173,7 +173,7 @@ func restartControlPlane(g *order.Graph, served bool) {
 			// drop.
 			continue
 		}
-		item.Change.Action, item.Change.Evidence = resource.Restart, strconv.Itoa(found.PID)
+		item.Change.Action, item.Change.Evidence, item.Change.Log = resource.Restart, strconv.Itoa(found.PID), nil
 		item.Change.Reasons = []resource.Reason{{Cause: resource.Follows, Text: "restart: its cache has newer object versions than the restored etcd, and it would keep using them"}}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -179,6 +180,8 @@ func TestRestoreRestartsTheControlPlane(t *testing.T) {
 	p := plantest.CompileWith(t, inv, plantest.ModelCA()).Restore(plantest.Backup)
 	observed := w.Observe(p)
 	tellRevision(t, observed)
+	unstable := fact.Pod{UID: "manifest", Running: true, Attempt: 3, Age: time.Second, Before: time.Second}
+	observed.Facts("master-0").Put(resource.Process{Host: "master-0", Pod: layout.APIServerPod}.Query().Key(), unstable)
 	d := p.Diff(observed)
 	if len(d.Problems) > 0 {
 		t.Fatalf("problems: %v", d.Problems)

@@ -32,6 +32,11 @@ func (ap *Appliers) Object(ctx context.Context, t *step.Task, o resource.Object)
 					return err
 				}
 			}
+			if ap.Delta.ReplacesEtcdData() {
+				if err := client.RevokeOtherRole(ctx, o); err != nil {
+					return err
+				}
+			}
 			return client.ApplyObject(ctx, o, ap.plannedAgainst(t))
 		})
 	}

@@ -100,12 +100,20 @@ func (ap *Appliers) observeRelease(ctx context.Context, client *cluster.Client, 
 	deleted := slices.Collect(maps.Values(release.Replaced))
 	for _, o := range release.Objects {
 		deleted = append(deleted, o.Found.Deletes...)
-		if other := o.Found.Release; other != "" && release.Action != "" && !ap.Delta.ManagesRelease(other) {
+		if other := o.Found.Release; other != "" && release.Action != "" && !ap.manages(other) {
 			return nil, errors.New(o.Kind + " " + o.Name + " belongs to the Helm release " + other)
 		}
 	}
 	if err := ap.checkAnnounced(deleted); err != nil {
 		return nil, err
+	}
+	for _, o := range release.Objects {
+		if wanted := resource.ObjectOf(o); ap.Delta.ReplacesEtcdData() && release.Action != "" {
+			wanted.Manifest = o.Manifest
+			if err := client.RevokeOtherRole(ctx, wanted); err != nil {
+				return nil, err
+			}
+		}
 	}
 	// Create the missing CRDs here. The plan has no steps for them if it could not render the
 	// chart, for example during a restore.
@@ -120,6 +128,14 @@ func (ap *Appliers) observeRelease(ctx context.Context, client *cluster.Client, 
 	}
 	_, err = client.AwaitCRDs(ctx, crds)
 	return release, err
+}
+
+// manages reports whether a release is kinstall's. That includes one that this restore has brought back.
+func (ap *Appliers) manages(release string) bool {
+	return ap.Delta.ManagesRelease(release) || slices.ContainsFunc(ap.claimHosts(), func(m *fleet.Machine) bool {
+		_, recorded := m.State.Record(resource.NewID(resource.KindRelease, release))
+		return recorded
+	})
 }
 
 // Applied returns the Helm release that this run has applied for an add-on. If the run has

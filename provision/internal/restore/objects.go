@@ -106,7 +106,7 @@ func (ap *Appliers) sortOut(ctx context.Context, handedOver bool) error {
 		}
 	}
 	revoked, err := endAccess(ctx, c, returned, wanted)
-	ap.name("Deleted, because the inventory no longer grants this access: %s", revoked)
+	ap.name("Deleted the access that belongs to no administrator or add-on of the inventory: %s", revoked)
 	if err = errors.Join(err, ap.forgetAgain(ctx, c)); err != nil {
 		return err
 	}
