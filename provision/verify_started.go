@@ -40,6 +40,9 @@ func (r *run) verifyStarted() {
 	if r.firstErr != nil && !errors.As(r.firstErr, new(*UnusableError)) || r.ctx.Err() != nil {
 		return
 	}
+	defer time.AfterFunc(15*time.Second, func() { // no step is running, so the progress display is silent
+		r.executor.Fleet.Options.Log("Waiting until the started processes are healthy. After several restarts, a process must run for a minute")
+	}).Stop()
 	var mu sync.Mutex
 	var group panics.Group
 	group.SetLimit(r.executor.Fleet.Options.Parallelism)
