@@ -1,12 +1,14 @@
 package provision
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"testing"
 	"time"
 
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/internal/drain"
 	"github.com/kinstall/kinstall/provision/internal/endpoints"
 )
@@ -102,4 +104,23 @@ items:
 	if err := m.End(t.Context(), "a", batch, quiet); err != nil {
 		t.Error(err)
 	}
+}
+
+func brokenPodStays(t *testing.T, w *addonWorld) {
+	w.statefulSets(t, "broken")
+	w.createObjects(t, "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: broken}, spec: {selector: {}, minAvailable: 1}}")
+	w.setStatus(t, "-f objects.yaml", `{"observedGeneration":1,"expectedPods":1,"desiredHealthy":1}`)
+	_, client := w.session(t, "")
+	for _, c := range []struct {
+		ready, named string
+		stays        bool
+	}{{"True", "default/broken-0", false}, {"False", "", false}, {"False", "default/broken-0", true}} {
+		w.setStatus(t, "pod/broken-0", `{"phase":"Running",`+readiness(c.ready)[1:])
+		ctx, cancel := context.WithCancel(t.Context())
+		err := client.DrainGuarded(ctx, "a", cluster.Guard{Broken: []string{c.named}}, func(string) { cancel() })
+		if cancel(); (err == nil) != c.stays {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+	w.expect(t, "", "get pod broken-0 -o jsonpath={.metadata.deletionTimestamp}")
 }

@@ -45,7 +45,8 @@ func TestMaintenanceWithAPIServer(t *testing.T) {
 		{"the outage of one port is measured, unless the port was deleted", measuredPorts},
 		{"a new workload stops the drain before its first eviction", workloadAfterThePlan},
 		{"a run does not answer for an owner's change or a crash loop", causesOfOutages},
-		{"nor for a deleted namespace", deletedNamespace},
+		{"a run does not answer for a deleted namespace", deletedNamespace},
+		{"only a broken pod stays if its budget forbids the eviction", brokenPodStays},
 		{"the recipes fit the real CRDs", recipesOfChecks},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -164,7 +164,7 @@ func (a *app) restore(c *cli.Context) error {
 	report, err := a.executePlan(c, s)
 	if err != nil && report != nil && slices.ContainsFunc(report.Results, endsRestore) {
 		a.resumeCommand = "kinstall apply " + r.File
-		fmt.Fprintln(a.Err, "The data is restored; do not repeat the restore. The unfinished add-ons still have the backup's objects and access rules.")
+		fmt.Fprintln(a.Err, "The data is restored; do not repeat the restore. An add-on whose steps did not finish still has the backup's objects and access rules.")
 	}
 	return a.reportResult(c, r.File, nil, s.Delta, report, err)
 }

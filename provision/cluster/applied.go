@@ -130,8 +130,8 @@ func isBinding(o resource.Object) bool {
 	return o.Group() == "rbac.authorization.k8s.io" && strings.HasSuffix(o.Kind, "Binding")
 }
 
-// RevokeOtherRole deletes a binding that grants another role than its manifest does, because Kubernetes
-// can't change the role. It does nothing for another object.
+// RevokeOtherRole deletes a binding whose role differs from its manifest's, because Kubernetes
+// can't change the role. It does nothing for other kinds.
 func (c *Client) RevokeOtherRole(ctx context.Context, o resource.Object) error {
 	if !isBinding(o) || o.IfMissing || len(o.Manifest) == 0 {
 		return nil

@@ -211,6 +211,7 @@ type drain struct {
 	waiting    []string           // remaining pods at the last complete poll
 	budget     bool               // a disruption budget blocked an eviction in that poll
 	kept       []string           // see DrainError.Kept
+	staying    []types.UID        // see Guard.Broken
 	guard      Guard
 	replicated map[string]bool // the workloads that have had several pods during the drain
 }
@@ -225,7 +226,7 @@ func (d *drain) failed(err error) error {
 // evictPods evicts the node's pods and reports whether none is left.
 func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 	pods, err := d.client.podsOn(ctx, d.node)
-	pods = slices.DeleteFunc(pods, func(pod corev1.Pod) bool { return !evictable(&pod) })
+	pods = slices.DeleteFunc(pods, func(pod corev1.Pod) bool { return !evictable(&pod) || slices.Contains(d.staying, pod.UID) })
 	if err != nil {
 		return false, err
 	}
@@ -279,11 +280,9 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 	if ctx.Err() != nil {
 		return false, ctx.Err() // keep the result of the last complete poll
 	}
-	staying := 0
 	for i := range pods {
 		if budgets[i] && !IsServing(&pods[i]) && slices.Contains(d.guard.Broken, podFact(&pods[i]).String()) {
-			reasons[i], budgets[i] = "", false
-			staying++
+			reasons[i], budgets[i], d.staying = "", false, append(d.staying, pods[i].UID)
 		}
 	}
 	d.waiting, d.budget, d.kept = nil, slices.Contains(budgets, true), kept
@@ -305,7 +304,7 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 	} else if others == 0 {
 		d.report("waiting for " + d.waiting[0])
 	}
-	return staying == len(pods), err
+	return false, err
 }
 
 // The wait reasons for a terminating pod, and for a pod that is evicted after all others.

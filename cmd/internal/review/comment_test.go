@@ -56,6 +56,7 @@ func TestComment(t *testing.T) {
 		"after a handover":         {`object ConfigMap one >m.yaml; add 'addon "m" {\nmanifests = ["m.yaml"]\ninstall_once = true\n}'`, edit, "+   name: two|!No changes"},
 		"a mirror":                 {`add 'runtime "containerd" {\nregistry "docker.io" {\nmirrors = ["https://one.example.com"]\nusername = "one-canary"\npassword_file = "p"\n}\n}'`, edit, "https://two.example.com|!canary"},
 		"a secret in a flag":       {`add 'api_server { env = { TOKEN = "one-canary" } }\nstep "s" { run = "curl https://me:one-canary@one.example.com" }'`, edit, "api_server.env.TOKEN|@two.example.com|!canary"},
+		"network policies":         {"", "sed -i 's/routes\" {}/routes\" { policies = true }/' inventory.hcl", "kube-router|!Removes"},
 		"a warning":                {"", `add 'host "cp2" {\naddress = "10.0.0.2"\nroles = ["etcd", "control-plane"]\n}'`, "**Warnings**"},
 		"an invalid change":        {"", "add 'dns { replica = 3 }'", "inventory.hcl:8: Unknown attribute"},
 		"a repair":                 {"add 'dns { replica = 3 }'", "sed -i s/replica/replicas/ inventory.hcl", "HEAD:inventory.hcl:8: OLD is invalid|The new inventory is valid|!No changes"},

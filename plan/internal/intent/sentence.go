@@ -107,7 +107,7 @@ func (e Edit) difference() string {
 
 // sentence describes an edit with both values.
 func sentence(name string, e Edit) string {
-	if e.block && ruleOf(e.Setting) == "removed" { // its name is no noun
+	if e.block && ruleOf(e.Setting) == "removed" { // "removed" is not a noun
 		name = "the block " + name
 	}
 	var text string

@@ -188,7 +188,7 @@ func (s *summarizer) addons() {
 			s.say(Addon, "Adds the add-on %s, from the chart %s %s%s%s.", name, to[1], to[2], with, effects)
 		case s.told[block]:
 			s.say(Addon, "Adds the add-on %s%s%s.", name, with, effects)
-		case !slices.ContainsFunc(s.d.Plan.Inventory.Addons, func(a *inventory.Addon) bool { return a.Name == name }):
+		case !slices.ContainsFunc(s.d.Plan.Steps, func(step model.Step) bool { return component.AddonOf(step.Resource) == name }):
 			s.told[block] = true
 			s.say(Addon, "Removes the add-on %s%s.", name, effects)
 		case from != nil && to != nil && from[1] == to[1]:

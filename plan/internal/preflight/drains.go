@@ -75,7 +75,7 @@ func BudgetRisks(inv *inventory.Inventory, node string, pods []fact.NodePod, ret
 		case fact.BudgetManaged:
 			risk.Summary = fmt.Sprintf("the disruption budget %s may block the eviction of %s: the drain waits up to %s for its operator to react to the cordon", pod.Budget, pod, limit)
 		}
-		if pod.Crashing && returns && pod.Refusal != fact.BudgetsOverlap {
+		if pod.Crashing && returns && !strings.Contains(pod.Budget, ",") { // several budgets block any drain
 			risk.Summary = fmt.Sprintf("the disruption budget %s forbids evicting the crash-looping pod %s, so it stays on the node", pod.Budget, pod)
 		}
 		risks = append(risks, risk)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/internal/step"
 	"github.com/kinstall/kinstall/provision/internal/survey"
@@ -79,4 +80,19 @@ func (f *forecast) batch() []string {
 		}
 	}
 	return nil
+}
+
+// broken returns the node's crash-looping pods, if the node returns to service with the same pod network.
+func (f *forecast) broken() (pods []string) {
+	host, _ := f.Fleet.Inventory.Host(f.node)
+	if upgraded := f.Delta.Upgrade != nil && host.State != inventory.StateDrained; f.batch() == nil || !upgraded && !f.Delta.Plan.Reboots() {
+		return nil
+	}
+	found, _ := f.Delta.Observed.Cluster.Node(f.node)
+	for _, pod := range found.Pods {
+		if pod.Crashing {
+			pods = append(pods, pod.String())
+		}
+	}
+	return pods
 }

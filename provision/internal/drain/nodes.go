@@ -56,16 +56,8 @@ func (e Cluster) Drain(ctx context.Context, node string, report func(string)) er
 		return err
 	}
 	again := &forecast{Session: e.Session, node: node, drain: true}
-	var broken []string
-	if found, _ := e.Delta.Observed.Cluster.Node(node); again.batch() != nil && (e.Delta.Plan.Reboots() || e.Delta.Upgrade != nil) { // the node returns to service
-		for _, pod := range found.Pods {
-			if pod.Crashing {
-				broken = append(broken, pod.String())
-			}
-		}
-	}
 	err = client.DrainGuarded(ctx, node, cluster.Guard{
-		Keep: again.keep, Last: e.Protection().ExtendsAPI, Broken: broken,
+		Keep: again.keep, Last: e.Protection().ExtendsAPI, Broken: again.broken(),
 		Check: func(ctx context.Context, kept []string) error { return again.check(ctx, client, kept) },
 		Services: func(ctx context.Context, namespace string) (map[string][]string, error) {
 			return servicesOfPods(ctx, client, namespace)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/fleet"
@@ -107,9 +108,10 @@ func (ap *Appliers) observeRelease(ctx context.Context, client *cluster.Client, 
 	if err := ap.checkAnnounced(deleted); err != nil {
 		return nil, err
 	}
-	for _, o := range release.Objects {
-		if wanted := resource.ObjectOf(o); ap.Delta.ReplacesEtcdData() && release.Action != "" {
-			wanted.Manifest = o.Manifest
+	if i := slices.IndexFunc(ap.Fleet.Inventory.Addons, func(a *inventory.Addon) bool { return a.Name == r.Name }); ap.Delta.ReplacesEtcdData() && release.Action != "" {
+		for _, o := range release.Objects {
+			wanted := resource.ObjectOf(o)
+			wanted.Manifest, wanted.Ignore = o.Manifest, ap.Fleet.Inventory.Addons[i].IgnoredFields(o.Kind, o.Name)
 			if err := client.RevokeOtherRole(ctx, wanted); err != nil {
 				return nil, err
 			}
