@@ -33,7 +33,7 @@ func TestAvailabilityAPIPort(t *testing.T) {
 		{"the load balancer is patched without a lost request", func(t *testing.T) {
 			host := w.whoHolds(t)
 			w.ssh(t, host, offerBalancer)
-			ended := w.poll(t, "patching", vip, "/readyz")
+			ended := w.poll(t, "patching", vip, "/livez") // /readyz fails on purpose while a stopping server still serves
 			t.Log(w.mustRun(t, "reboot", w.inventory, "-yes", "-upgrade-packages", "-if-required", "-limit", host))
 			if p := ended(); len(p.Lost) > 0 {
 				t.Errorf("lost: %v", p.Lost)
