@@ -66,10 +66,8 @@ func (o options) run(args []string, out io.Writer) error {
 
 func (o options) test(r *record, args []string, out io.Writer) error {
 	packages := slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return !strings.HasPrefix(arg, "./") })
-	command := strings.Join(append([]string{o.target}, packages...), " ")
-	if i := slices.Index(args[:len(args)-1], "-run"); i >= 0 {
-		command += " -run " + args[i+1]
-	}
+	// The other arguments may differ at the commit that continues the run.
+	command := o.target + " " + strings.Join(packages[:min(1, len(packages))], "")
 	passed := r.passed(command)
 	if slices.Contains(passed, "") {
 		fmt.Fprintf(out, "%s has passed before\n", command)

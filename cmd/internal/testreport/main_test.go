@@ -97,3 +97,25 @@ func TestB(t *testing.T) { t.Skip("part of make long") }`,
 		}
 	}
 }
+
+func TestResumeAfterAChangeOfTheCommand(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for name, source := range map[string]string{
+		"a_test.go": `func TestA(t *testing.T) { if !fixed { t.Fail() } }; var fixed bool`,
+		"b_test.go": `func TestB(*testing.T) {}; func init() { fixed = true }`,
+	} {
+		if err := os.WriteFile(name, []byte("package sample\nimport \"testing\"\n"+source), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var out strings.Builder
+	o := options{record: "record", target: "long"}
+	for _, args := range []string{"-run A ./a_test.go", "-run A|B ./a_test.go ./b_test.go"} {
+		if err := o.run(strings.Fields(args), &out); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := o.run(nil, &out); err != nil || !strings.Contains(out.String(), "passed only on a later try: long TestA") {
+		t.Errorf("error %v:\n%s", err, &out)
+	}
+}
