@@ -118,6 +118,11 @@ PKG = $(if $(LINUX),./...,./plan/...)
 test: ## run the tests that need only Go; installs nothing (PKG=./plan selects one package)
 	@$(QUICK_GC) KINSTALL_TESTS= KINSTALL_E2E=; $(TEST) $(PARALLEL) $(PKG)
 
+# GitHub's runners have no time for test-lab.
+.PHONY: test-slow
+test-slow: # the slow tests that need neither root nor the lab's components
+	$(QUICK_GC) KINSTALL_TESTS=lab KINSTALL_E2E=; $(TEST) $(PARALLEL) -timeout 30m -skip TestMakePackages ./plan/... ./cmd/internal/review ./packaging
+
 .PHONY: test-lab
 test-lab: export KINSTALL_TESTS = lab
 test-lab: needs-test-lab build ## also run the slow tests, those that need root or other programs, and every command on lab machines (45 minutes)
@@ -233,6 +238,7 @@ test-conformance: needs-test-conformance build ## run the Kubernetes conformance
 	$(E2E) -run '^TestConformance$$' ./e2e
 
 # Runs the TARGETS with a record, and prints its summary. After a success, the next run starts over.
+# The record tells the test commands of a target apart by their first package.
 define RESUMABLE
 exec $(MAKE) --keep-going RECORD=bin/$@.jsonl EXPECTED='$(TARGETS)' $(TARGETS) summary
 mv bin/$@.jsonl bin/$@.passed.jsonl

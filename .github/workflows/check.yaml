@@ -26,7 +26,7 @@ jobs:
         run: sudo e2e/lab/install.sh unit lint
       - run: make lint test
       - if: runner.os == 'Linux'
-        run: KINSTALL_TESTS=lab go test -skip TestMakePackages ./packaging
+        run: make test-slow
       - if: runner.os == 'Linux'
         run: make compatibility
 
