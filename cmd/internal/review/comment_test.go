@@ -32,12 +32,13 @@ func comment(t testing.TB, r Request) string {
 // TestComment checks what a reviewer reads. In the wanted lines, ! begins a text that must be absent.
 func TestComment(t *testing.T) {
 	const (
-		worker  = `add 'host "w" {\naddress = "10.0.0.2"\nroles = ["worker"]\n}'; `
-		upgrade = "sed -i s/1.36.3/1.37.3/ inventory.hcl"
-		edit    = "grep -rl --exclude-dir=.git one . | xargs sed -i s/one/two/g"
-		hook    = `echo '{apiVersion: batch/v1, kind: Job, metadata: {name: migrate, annotations: {helm.sh/hook: pre-upgrade}}, spec: {template: {spec: {containers: [{image: one}]}}}}'`
-		private = `add 'step "s" {\nfiles = { "/opt/a" = "a" }\nmode = "0700"\n}'; `
-		role    = `chart; echo '{apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: r, labels: {v: "{{ .Chart.Version }}"}}, rules: [{verbs: [one]}]}' >c/templates/r.yaml`
+		worker   = `add 'host "w" {\naddress = "10.0.0.2"\nroles = ["worker"]\n}'; `
+		upgrade  = "sed -i s/1.36.3/1.37.3/ inventory.hcl"
+		edit     = "grep -rl --exclude-dir=.git one . | xargs sed -i s/one/two/g"
+		hook     = `echo '{apiVersion: batch/v1, kind: Job, metadata: {name: migrate, annotations: {helm.sh/hook: pre-upgrade}}, spec: {template: {spec: {containers: [{image: one}]}}}}'`
+		variable = `echo '{apiVersion: apps/v1, kind: Deployment, metadata: {name: d, namespace: default}, spec: {template: {spec: {containers: [{env: [{name: MODE, value: one}]}]}}}}'`
+		private  = `add 'step "s" {\nfiles = { "/opt/a" = "a" }\nmode = "0700"\n}'; `
+		role     = `chart; echo '{apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: r, labels: {v: "{{ .Chart.Version }}"}}, rules: [{verbs: [one]}]}' >c/templates/r.yaml`
 	)
 	for name, c := range map[string]struct{ committed, changed, want string }{
 		"silent settings": {"", `add 'artifacts { source = "https://m.example.com/k" }\nssh {\nbastion { address = "gate.example.com" }\n}\nrollout {\ndrain = false\ncheck "c" { run = "echo as-root" }\n}'`,
@@ -67,6 +68,10 @@ func TestComment(t *testing.T) {
 		"a signer's files":         {`add 'pki {\nsigner "command" { command = ["sh", "-c", "./sign.sh token"] }\n}'; echo one >sign.sh; echo one-canary >token`, edit, "+ two|the file token|[trust-workstation]|!canary"},
 		"deleted host keys":        {`add 'ssh { known_hosts = "keys" }'; echo one >keys`, "rm keys", "- one"},
 		"a hook's variable":        {"chart; " + hook + " | sed 's/image: one/env: [{name: A, value: one}]/' >c/templates/u.yaml", edit, "(sensitive, after)"},
+		"a variable":               {"manifest m.yaml; " + variable + " >m.yaml", edit, "(sensitive, after)|Updates the pods of Deployment"},
+		"a chart's variable":       {"chart; " + variable + " >c/templates/d.yaml", edit, "(sensitive, after)|Updates the pods of Deployment"},
+		"a chart's password":       {`chart; sed -i 's/chart = "c"/\n&\nvalues = { password = "one-canary" }\n/' inventory.hcl; object ConfigMap a 'data: {b: "{{ .Values.password }}"}' >c/templates/a.yaml`, edit, "b: (sensitive, after)|!canary"},
+		"an aggregated role":       {role, `sed -i 's|labels: {|&rbac.authorization.k8s.io/aggregate-to-view: "true", |' c/templates/r.yaml`, "[trust-access]"},
 		"a command after a secret": {`add 'step "s" { run = "TOKEN=canary echo one; A_TOKEN=$(cat /one) true" }'`, edit, "echo two|$(cat /two)|!canary"},
 		"secrets in headers":       {"", `add 'step "s" { run = "curl -H \\"Authorization: Token canary\\" a" }\nruntime "containerd" { settings = { a = { header = { B = ["canary"] } } } }'`, "header.B|!canary"},
 		"a secret in JSON":         {"", `add 'variable "v" {\nsensitive = true\ndefault = "a&canary"\n}\nstep "s" { run = jsonencode([var.v]) }'`, "(sensitive)|!canary"},

@@ -96,7 +96,7 @@ func (c *Cluster) AskAPI(p *model.Index, queries []fact.Query, charts map[string
 	}
 	for _, step := range p.ByHost[model.Cluster] {
 		if o, ok := step.Resource.(resource.Object); ok {
-			facts.Put(fact.Key{Kind: fact.KindObject, Name: o.ID().Name()}, c.compare(o))
+			facts.Put(fact.Key{Kind: fact.KindObject, Name: o.ID().Name()}, c.compare(o, nil))
 		}
 	}
 	empty := map[fact.Kind]any{
@@ -116,24 +116,42 @@ func (c *Cluster) AskAPI(p *model.Index, queries []fact.Query, charts map[string
 	return facts
 }
 
-// compare stands in for a dry run.
-func (a api) compare(wanted resource.Object) fact.Object {
+// compare stands in for a dry run. The credentials are those of the wanted object's chart.
+func (a api) compare(wanted resource.Object, credentials redact.Set) fact.Object {
 	live, exists := a.objects[component.Identify(wanted, false)]
 	if !exists {
 		return fact.Object{}
 	}
 	found := fact.Object{Exists: true, UID: live.ID().Name(), Managed: live.Release == "", Release: live.Release, Applied: live.Digest()}
 	if !bytes.Equal(live.Manifest, wanted.Manifest) {
-		found.Live, found.Planned, found.Differences = live.YAML, wanted.YAML, map[string]string{"": ""} // also if only a hidden value differs
+		found.Live, found.Planned, found.Differences = live.YAML, wanted.YAML, map[string]string{"": ""}
+		if strings.Contains(live.YAML+wanted.YAML, redact.Sensitive) { // show which hidden values differ
+			found.Live, found.Planned = union(a.charts[live.Release].Credentials, credentials).ManifestChange(decoded(live), decoded(wanted))
+		}
 	}
 	return found
+}
+
+func decoded(o resource.Object) []any {
+	var object any
+	decoder := json.NewDecoder(bytes.NewReader(o.Manifest))
+	decoder.UseNumber()
+	_ = decoder.Decode(&object) // it was encoded as JSON
+	return []any{object}
+}
+
+func union(a, b redact.Set) redact.Set {
+	all := redact.Set{}
+	maps.Copy(all, a)
+	maps.Copy(all, b)
+	return all
 }
 
 // release returns what Helm would do to make a release match the charts.
 func (a api) release(name string, charts map[string]Chart) fact.Release {
 	old, installed := a.charts[name]
 	chart, wanted := charts[name]
-	r, changed := a.compareRelease(chart.Release, old.Objects)
+	r, changed := a.compareRelease(chart, old.Objects)
 	event := "none"
 	switch {
 	case !installed:
@@ -171,24 +189,22 @@ func (a api) upgrade(old, chart Chart) fact.Release {
 			before = old.Upgrade()
 		}
 	}
-	r, _ := a.compareRelease(next.Release, slices.Concat(old.Objects, before.Objects))
+	r, _ := a.compareRelease(next, slices.Concat(old.Objects, before.Objects))
 	r.Action, r.Reason = fact.Upgrade, reason
-	hide := redact.Set{}
-	maps.Copy(hide, before.Credentials)
-	maps.Copy(hide, next.Credentials)
-	r.HooksBefore, r.HooksAfter = hide.ManifestChange(before.HooksToRun, next.HooksToRun)
+	r.HooksBefore, r.HooksAfter = union(before.Credentials, next.Credentials).ManifestChange(before.HooksToRun, next.HooksToRun)
 	return r
 }
 
 // compareRelease compares the objects of a release with the cluster, and lists the old ones that it lacks.
-func (a api) compareRelease(r fact.Release, old []fact.ReleaseObject) (_ fact.Release, changed bool) {
+func (a api) compareRelease(chart Chart, old []fact.ReleaseObject) (_ fact.Release, changed bool) {
+	r := chart.Release
 	r.CRDs, r.Objects = slices.Clone(r.CRDs), slices.Clone(r.Objects)
 	for i, o := range r.CRDs {
-		r.CRDs[i].Found = new(a.compare(objectOf(o)))
+		r.CRDs[i].Found = new(a.compare(objectOf(o), chart.Credentials))
 	}
 	seen := map[component.ObjectIdentity]bool{}
 	for i, o := range r.Objects {
-		found := a.compare(objectOf(o))
+		found := a.compare(objectOf(o), chart.Credentials)
 		r.Objects[i].Found, seen[component.Identify(objectOf(o), false)] = &found, true
 		changed = changed || !found.Exists || found.Differences != nil
 	}

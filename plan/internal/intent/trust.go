@@ -91,13 +91,17 @@ func (s *summarizer) scripts() (hosts groups) {
 var (
 	// metadataField matches the field of an object that a new version of a chart always changes.
 	metadataField = regexp.MustCompile(`(?m)^metadata:.*\n(?: .*\n)*`)
-	accessGroups  = regexp.MustCompile(`(?m)^(apiVersion: |object:)(rbac\.authorization|admissionregistration)\.k8s\.io/`)
+	// aggregationLabel matches the labels that add a ClusterRole's rules to another one.
+	aggregationLabel = regexp.MustCompile(`.*aggregate-to.*\n`)
+	accessGroups     = regexp.MustCompile(`(?m)^(apiVersion: |object:)(rbac\.authorization|admissionregistration)\.k8s\.io/`)
 )
 
 // accessIn returns the roles, bindings and admission rules in a manifest.
 func accessIn(manifest string) string {
 	documents := slices.DeleteFunc(strings.Split(manifest, "---\n"), func(document string) bool { return !accessGroups.MatchString(document) })
-	return metadataField.ReplaceAllString(strings.Join(documents, ""), "")
+	return metadataField.ReplaceAllStringFunc(strings.Join(documents, ""), func(metadata string) string {
+		return strings.Join(aggregationLabel.FindAllString(metadata, -1), "")
+	})
 }
 
 // permissions names the objects of add-ons that change who has access.
