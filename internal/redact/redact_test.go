@@ -96,3 +96,18 @@ func TestChangedSecretsStayVisible(t *testing.T) {
 		}
 	}
 }
+
+func TestFormerValueOfADeclaredSecret(t *testing.T) {
+	Declare("plum-blossom")
+	for _, c := range []struct{ old, changed, want string }{
+		{"a: pine-needle\nb: one\n", "a: plum-blossom\nb: two\n", "a: " + before + "\nb: one\n"},
+		{"run --site=pine-needle -v\n", "run --site=plum-blossom -v\n", "run --site=" + before + " -v\n"},
+		{"a: |\n  pine\n\n  needle\nb: one\n", "a: plum-blossom\nb: one\n", "a: " + before + "\nb: one\n"},
+		{"- one\n- plum-blossom\n", "- two\n- plum-blossom\n", "- one\n- " + Sensitive + "\n"},
+		{"- one\n", "- one\n- plum-blossom\n", "- one\n"},
+	} {
+		if got := Previous(Set(nil).FileChange(c.old, c.changed)); got != c.want {
+			t.Errorf("%q became %q, want %q", c.old, got, c.want)
+		}
+	}
+}

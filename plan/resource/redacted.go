@@ -18,6 +18,7 @@ func (t Text) Redacted() Text {
 	} else if t.Name != objectText {
 		t.Before, t.After = redact.Set(nil).FileChange(t.Before, t.After)
 	}
+	t.Before = redact.Previous(t.Before, t.After)
 	return t
 }
 
