@@ -33,10 +33,11 @@ func code(s string) string {
 }
 
 // The pattern "special" matches Markdown metacharacters. The pattern "issue" matches text that
-// would become an issue link.
+// would become an issue link, and "emoji" matches a shortcode, as in the address fd00:100::1.
 var (
 	special = regexp.MustCompile("[\\\\`*_{}\\[\\]|~]")
 	issue   = regexp.MustCompile(`#([0-9])`)
+	emoji   = regexp.MustCompile(`:(?:(?:[a-z_]+|100|1234):)+`)
 )
 
 // The function inline escapes s for a Markdown line, so that it cannot form a link, a mention or
@@ -45,7 +46,8 @@ func inline(s string) string { return special.ReplaceAllString(inert(s), `\$0`) 
 
 // The function inert escapes s for use inside HTML, where Markdown is not interpreted.
 func inert(s string) string {
-	s = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "@", "@<!-- -->", "://", ":<!-- -->//", "www.", "www<!-- -->.").Replace(Clean(s))
+	s = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "@", "@<!-- -->", "$", "<span>$</span>", "://", ":<!-- -->//", "www.", "www<!-- -->.").Replace(Clean(s))
+	s = emoji.ReplaceAllStringFunc(s, func(codes string) string { return strings.ReplaceAll(codes, ":", ":<!-- -->") })
 	return issue.ReplaceAllString(s, "#<!-- -->$1")
 }
 

@@ -680,7 +680,7 @@ func TestMarkdownFitsAComment(t *testing.T) {
 // Text from hosts cannot form HTML or mention a user.
 func TestMarkdownIsInert(t *testing.T) {
 	doc := kept(t, designExample(t))
-	hostile := "<script>x</script> @everyone #12 [a](javascript:b) `c`\n```\n</details># head"
+	hostile := "<script>x</script> @everyone #12 fd00:a:100::1 $x$ [a](javascript:b) `c`\n```\n</details># head"
 	doc.Problems = []plan.Problem{{Host: hostile, Summary: hostile, Hint: hostile}}
 	doc.Changes[0].Name, doc.Changes[0].Host = hostile, hostile
 	doc.Changes[0].Reasons = []resource.Reason{{Cause: resource.Drift, Text: hostile}}
@@ -698,7 +698,7 @@ func TestMarkdownIsInert(t *testing.T) {
 		case !inside:
 			// Ignore code spans, because Markdown does not interpret their content.
 			outside := regexp.MustCompile("````.*````").ReplaceAllString(line, "")
-			for _, bad := range []string{"<script", "</script", "@everyone", " #12", "<b>"} {
+			for _, bad := range []string{"<script", "</script", "@everyone", " #12", ":100:", "$x$", "<b>"} {
 				if strings.Contains(outside, bad) {
 					t.Errorf("%q stands in %q", bad, line)
 				}
