@@ -198,8 +198,16 @@ func TestAvailabilityUntidy(t *testing.T) {
 		w.put(t, name+".yaml", []byte(webServers("Deployment", name, name, "replicas: 2", "")), 0o600)
 	}
 	w.mustKubectl(t, "create", "pdb", "crashing", "--selector=app=crashing", "--min-available=1")
-	eventually(t, 2*time.Minute, "a crash loop", func() string {
-		if r := w.mustRun(t, "reboot", "-dry-run", w.inventory); !strings.Contains(oneLine(r.stdout), "it stays on the node") {
+	w.mustKubectl(t, "set", "image", "deployment/app-0", "a=INVALID") // its rollout is stuck
+	w.create(t, fmt.Sprintf(`{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: db}, spec: {replicas: 3, selector: {matchLabels: {app: db}},
+  template: {metadata: {labels: {app: db}}, spec: {terminationGracePeriodSeconds: 1, containers: [{name: a, image: %q,
+    envFrom: [{configMapRef: {name: db, optional: true}}], env: [{name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}],
+    command: [sh, -c, '[ "$POD" != "$BROKEN" ] && exec sleep 9000']}]}}}}`, components.Toolbox))
+	w.awaitWorkloads(t, "default", "statefulset/db")
+	w.mustKubectl(t, "create", "configmap", "db", "--from-literal=BROKEN=db-0")
+	w.mustKubectl(t, "delete", "pod", "db-0")
+	eventually(t, 2*time.Minute, "the crash loops", func() string {
+		if r := w.mustRun(t, "reboot", "-dry-run", w.inventory); !strings.Contains(oneLine(r.stdout), "it stays on the node") || !strings.Contains(oneLine(r.stdout), "recreates no pod") {
 			return r.String()
 		}
 		return ""

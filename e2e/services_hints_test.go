@@ -173,7 +173,7 @@ func TestAvailabilityHints(t *testing.T) {
 	})
 	t.Run("a rotation announces its restarts in the first plan", func(t *testing.T) {
 		onHuashan(t, webServers("Deployment", "recreated", "recreated", "replicas: 2, strategy: {type: Recreate}", "")+webServers("Deployment", "surging", "surging", "", ""), func() {
-			said := says(t, 0, "rotate service-account -dry-run", "Stage 1 of 3", "must restart before stage 3", "Service default/recreated is down while its pods restart")
+			said := says(t, 0, "rotate service-account -dry-run", "Stage 1 of 3", "must restart before stage 3", "for new controllers", "Service default/recreated is down while its pods restart")
 			if said += says(t, 0, "rotate service-account -yes", `Service default/recreated had no ready endpoint for \S+ s \(announced\)`); strings.Contains(said, "Service default/surging") {
 				t.Error("a rolling update counts as an outage")
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -11,6 +12,8 @@ import (
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/internal/drain"
 	"github.com/kinstall/kinstall/provision/internal/endpoints"
+	"github.com/kinstall/kinstall/provision/internal/step"
+	"github.com/kinstall/kinstall/provision/internal/survey"
 )
 
 // statefulSets creates StatefulSets that each have a Service, and one ready pod on node "a".
@@ -33,6 +36,10 @@ func workloadAfterThePlan(t *testing.T, w *addonWorld) {
 	const want = "stopped before an outage that the plan did not announce:\nService default/late is down"
 	failsWith(t, drain.Node(t.Context(), s, drain.Cluster{Session: s}, "a", func(string) {}), want)
 	failsWith(t, drain.AwaitOtherPods(t.Context(), s, "a", []string{"a"}, func(string) {}), want)
+	s.Delta.Workloads = []plan.WorkloadEffect{{Workload: "StatefulSet default/late", Outage: true}} // only the Service is new
+	s = &step.Session{Fleet: s.Fleet, Delta: s.Delta, Stopping: s.Stopping}
+	defer s.Close()
+	failsWith(t, drain.Node(t.Context(), s, drain.Cluster{Session: s}, "a", func(string) {}), want)
 	w.expect(t, "", "get pods -o jsonpath={.items[*].metadata.deletionTimestamp}")
 }
 
@@ -123,4 +130,42 @@ func brokenPodStays(t *testing.T, w *addonWorld) {
 		}
 	}
 	w.expect(t, "", "get pod broken-0 -o jsonpath={.metadata.deletionTimestamp}")
+}
+
+func orderedPodStays(t *testing.T, w *addonWorld) {
+	w.statefulSets(t, "db")
+	w.readyPod(t, "db-2", "StatefulSet db", "b", "")
+	w.readyPod(t, "db-10", "StatefulSet db", "c", "")
+	w.setStatus(t, "pod/db-2", `{"containerStatuses":[{"name":"c","state":{"waiting":{"reason":"ImagePullBackOff"}}}]}`)
+	_, client := w.session(t, "")
+	var stay []string
+	for _, p := range survey.Placement(t.Context(), client).Pods {
+		if p.NotRecreated {
+			stay = append(stay, p.Name)
+		}
+	}
+	if !slices.Equal(stay, []string{"default/db-10"}) {
+		t.Fatalf("these pods stay: %q", stay)
+	}
+	w.createObjects(t, "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: db}, spec: {selector: {}, minAvailable: 1}}")
+	w.setStatus(t, "pod/db-10", `{"phase":"Running"}`)
+	for allowed := range 2 {
+		w.setStatus(t, "-f objects.yaml", fmt.Sprintf(`{"observedGeneration":1,"expectedPods":3,"desiredHealthy":1,"disruptionsAllowed":%d}`, allowed))
+		ctx, cancel := context.WithCancel(t.Context())
+		err := client.DrainGuarded(ctx, "c", cluster.Guard{Stay: stay}, func(string) { cancel() })
+		if cancel(); (err == nil) != (allowed > 0) {
+			t.Errorf("the budget allows %d: %v", allowed, err)
+		}
+	}
+	w.expect(t, "", "get pod db-10 -o jsonpath={.metadata.deletionTimestamp}")
+}
+
+func ingressIsFound(t *testing.T, w *addonWorld) {
+	_, client := w.session(t, "")
+	before := survey.Placement(t.Context(), client)
+	w.createObjects(t, "{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: i}, spec: {controller: example.com/i}}")
+	defer w.kubectl(t, "delete ingressclass i")
+	if after := survey.Placement(t.Context(), client); before.HasIngress || !after.HasIngress {
+		t.Errorf("before: %+v, after: %+v", before, after)
+	}
 }

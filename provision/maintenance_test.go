@@ -47,6 +47,8 @@ func TestMaintenanceWithAPIServer(t *testing.T) {
 		{"a run does not answer for an owner's change or a crash loop", causesOfOutages},
 		{"a run does not answer for a deleted namespace", deletedNamespace},
 		{"only a broken pod stays if its budget forbids the eviction", brokenPodStays},
+		{"a pod stays if its StatefulSet would not recreate it", orderedPodStays},
+		{"the survey finds an ingress controller", ingressIsFound},
 		{"the recipes fit the real CRDs", recipesOfChecks},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -144,7 +146,7 @@ status: {capacity: {cpu: 4}, conditions: [{type: Ready, status: "True"}]}
 			Volumes: []*corev1.NodeSelector{{NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "disk", Operator: "Exists"}}}}}},
 		}},
 	}
-	if diff := cmp.Diff(want, survey.Placement(t.Context(), c), cmpopts.IgnoreFields(want, "Time"), cmpopts.IgnoreFields(fact.PlacedPod{}, "Started", "Tolerations")); diff != "" {
+	if diff := cmp.Diff(want, survey.Placement(t.Context(), c), cmpopts.IgnoreFields(want, "Time"), cmpopts.IgnoreFields(fact.PlacedPod{}, "Name", "Started", "Tolerations")); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 }

@@ -65,8 +65,8 @@ type NodePod struct {
 	Refusal EvictionRefusal
 	// IgnoresCordon is true if the pod's replacement can start on the cordoned node.
 	IgnoresCordon bool
-	// Crashing is true if a container is in a crash loop.
-	Crashing bool
+	// Failing is true if the pod is unlikely to serve without a repair, as in a crash loop.
+	Failing bool
 }
 
 // CordonForTurn is the value of Node.Cordon during a rolling update.

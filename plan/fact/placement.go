@@ -26,7 +26,9 @@ type Placement struct {
 	Time  time.Time
 	Nodes []PlacementNode
 	Pods  []PlacedPod // without the pods that have ended or are terminating
-	Err   string
+	// HasIngress is true if the cluster has an ingress or gateway controller.
+	HasIngress bool
+	Err        string
 }
 
 // Amounts maps resources to quantities, in thousandths of their unit.
@@ -55,17 +57,21 @@ const (
 
 // PlacedPod holds the properties of a pod that decide the effect of a drain.
 type PlacedPod struct {
+	Name     string // NAMESPACE/NAME
 	Workload string // such as "Deployment shop/web"
 	Role     PodRole
 	Node     string // "" if the pod is not scheduled
 	Ready    bool
-	Crashing bool          // a container is in a crash loop; Ready is then false
+	Failing  bool          // it is unlikely to serve without a repair, as in a crash loop; Ready is then false
 	Grace    time.Duration // its termination grace period
 	Probed   bool          // a container has a readiness or startup probe
 	Leads    bool          // it holds a Lease, as the leader of an operator does
 	Primary  bool          // another replica takes over its role when it stops
 	Started  time.Time
 	Requests Amounts // includes one of the resource "pods"
+
+	// NotRecreated is true if its StatefulSet creates pods in order, and an earlier one is failing.
+	NotRecreated bool
 
 	NamesNode    bool // its controller sets nodeName
 	NodeSelector map[string]string

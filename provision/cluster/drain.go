@@ -113,7 +113,7 @@ func podFact(pod *corev1.Pod) fact.NodePod {
 	return fact.NodePod{
 		Namespace: pod.Namespace, Name: pod.Name,
 		IgnoresCordon: toleratesCordon(pod) || NamesItsNode(pod),
-		Crashing:      IsCrashing(pod),
+		Failing:       IsFailing(pod),
 		Bare:          metav1.GetControllerOf(pod) == nil,
 		EmptyDir:      slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.EmptyDir != nil }),
 		HostPort: slices.ContainsFunc(slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers), func(c corev1.Container) bool {
@@ -211,7 +211,7 @@ type drain struct {
 	waiting    []string           // remaining pods at the last complete poll
 	budget     bool               // a disruption budget blocked an eviction in that poll
 	kept       []string           // see DrainError.Kept
-	staying    []types.UID        // see Guard.Broken
+	staying    []types.UID        // see Guard.Broken and Guard.Stay
 	guard      Guard
 	replicated map[string]bool // the workloads that have had several pods during the drain
 }
@@ -272,7 +272,7 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 			continue
 		}
 		group.Go(func() (err error) {
-			reasons[i], budgets[i], err = d.client.evict(ctx, pod)
+			reasons[i], budgets[i], err = d.client.evict(ctx, pod, slices.Contains(d.guard.Stay, podFact(&pod).String()))
 			return err
 		})
 	}
@@ -281,7 +281,7 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 		return false, ctx.Err() // keep the result of the last complete poll
 	}
 	for i := range pods {
-		if budgets[i] && !IsServing(&pods[i]) && slices.Contains(d.guard.Broken, podFact(&pods[i]).String()) {
+		if reasons[i] == dryRunReason || budgets[i] && !IsServing(&pods[i]) && slices.Contains(d.guard.Broken, podFact(&pods[i]).String()) {
 			reasons[i], budgets[i], d.staying = "", false, append(d.staying, pods[i].UID)
 		}
 	}
@@ -307,25 +307,31 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 	return false, err
 }
 
-// The wait reasons for a terminating pod, and for a pod that is evicted after all others.
+// The wait reasons for a terminating pod, for a pod that is evicted after all others, and after a dry run.
 const (
 	terminatingReason = "it is terminating"
 	deferredReason    = "the other pods may need "
+	dryRunReason      = "it could be evicted"
 )
 
 // evict requests a pod's eviction and returns the reason to keep waiting, or "" if the pod is gone.
 // It also reports whether that reason is a disruption budget.
-func (c *Client) evict(ctx context.Context, pod corev1.Pod) (waiting string, budget bool, err error) {
+func (c *Client) evict(ctx context.Context, pod corev1.Pod, dryRun bool) (waiting string, budget bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.factor.Times(evictTimeout))
 	defer cancel()
 	eviction := &policyv1.Eviction{
 		ObjectMeta:    metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name},
 		DeleteOptions: &metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(pod.UID))},
 	}
+	if dryRun {
+		eviction.DeleteOptions.DryRun = []string{metav1.DryRunAll}
+	}
 	// This request is equivalent to client-go's EvictV1, but disables automatic retries. The
 	// retries would hide the message that explains which disruption budget blocks the eviction.
 	err = c.core.Post().Namespace(pod.Namespace).Resource("pods").Name(pod.Name).SubResource("eviction").MaxRetries(0).Body(eviction).Do(ctx).Error()
 	switch {
+	case err == nil && dryRun:
+		return dryRunReason, false, nil
 	case err == nil:
 		return terminatingReason, false, nil
 	case apierrors.IsNotFound(err), apierrors.IsConflict(err): // the pod is gone, or a new pod has its name

@@ -25,6 +25,8 @@ type Guard struct {
 	// Broken names the pods (NAMESPACE/NAME) that stay on the node if a budget forbids their eviction,
 	// and they are not ready.
 	Broken []string
+	// Stay names the pods that are not evicted. The drain still waits until they could be.
+	Stay []string
 	// Check runs before each round of evictions, with the subjects that are at their limit. Its error
 	// ends the drain. It may be nil.
 	Check func(ctx context.Context, kept []string) error
@@ -88,9 +90,8 @@ func (d *drain) lastReplicas(ctx context.Context, pods []corev1.Pod) (spared map
 			continue
 		}
 		// The pods of a storage system may be unable to leave before the pods that use its volumes.
-		claims := slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil })
 		for _, s := range subjects {
-			if ready[s]--; ready[s] == 0 && !claims && d.guard.Last != nil && d.guard.Last(s) {
+			if ready[s]--; ready[s] == 0 && !hasClaims(pod) && d.guard.Last != nil && d.guard.Last(s) {
 				late[pod.UID] = deferredReason + s
 			}
 		}

@@ -94,6 +94,27 @@ func IsCrashing(pod *corev1.Pod) bool {
 	return false
 }
 
+// progressDeadline is the time after which a Deployment, by default, reports its rollout as failed.
+const progressDeadline = 10 * time.Minute
+
+// IsFailing reports whether a pod is unlikely to serve without a repair. A pod with a persistent volume
+// gets any time to become ready, because it may be recovering its data.
+func IsFailing(pod *corev1.Pod) bool {
+	cannotStart := slices.ContainsFunc(slices.Concat(pod.Status.ContainerStatuses, pod.Status.InitContainerStatuses), func(s corev1.ContainerStatus) bool {
+		return s.State.Waiting != nil && slices.Contains(startErrors, s.State.Waiting.Reason)
+	})
+	overdue := slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
+		return c.Type == corev1.PodReady && c.Status == corev1.ConditionFalse && !c.LastTransitionTime.IsZero() && time.Since(c.LastTransitionTime.Time) > progressDeadline
+	})
+	return IsCrashing(pod) || cannotStart || overdue && !hasClaims(pod)
+}
+
+var startErrors = []string{"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateContainerConfigError"}
+
+func hasClaims(pod *corev1.Pod) bool {
+	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil })
+}
+
 // IsPrimary reports whether a label gives a pod the leading role among its replicas, as Patroni does.
 func IsPrimary(pod *corev1.Pod) bool {
 	for key, value := range pod.Labels {

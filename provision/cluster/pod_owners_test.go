@@ -38,3 +38,26 @@ func TestIsCrashing(t *testing.T) {
 		}
 	}
 }
+
+func TestIsFailing(t *testing.T) {
+	for name, c := range map[string]struct {
+		reason  string
+		unready time.Duration
+		volumes []corev1.Volume
+		want    bool
+	}{
+		"starting":            {"ContainerCreating", time.Minute, nil, false},
+		"a wrong image":       {"ImagePullBackOff", time.Minute, nil, true},
+		"a missing Secret":    {"CreateContainerConfigError", time.Minute, nil, true},
+		"never ready":         {"", time.Hour, nil, true},
+		"recovering its data": {"", time.Hour, []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{}}}}, false},
+	} {
+		pod := &corev1.Pod{Spec: corev1.PodSpec{Volumes: c.volumes}, Status: corev1.PodStatus{
+			Conditions:        []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionFalse, LastTransitionTime: metav1.NewTime(time.Now().Add(-c.unready))}},
+			ContainerStatuses: []corev1.ContainerStatus{{State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: c.reason}}}},
+		}}
+		if got := IsFailing(pod); got != c.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}

@@ -116,7 +116,7 @@ func (d *Delta) Forecast(batches [][]workload.Maintenance) {
 		effects, problems := workload.Forecast(placement, batches, workload.Options{WaitForJobs: d.Plan.Inventory.Rollout.WaitForJobs > 0, Accepted: accepted, APIOutage: noAPI})
 		d.Workloads, d.Problems = effects, append(d.Problems, problems...)
 		if nodes := slices.Concat(batches...); len(nodes) > 0 {
-			d.Risks = slices.Concat(d.Risks, accepted.Unknown(placement), workload.SlowPods(placement, nodes, d.Plan.Inventory.Rollout.DrainTimeout), d.precautions(nodes))
+			d.Risks = slices.Concat(d.Risks, accepted.Unknown(placement), workload.SlowPods(placement, nodes, d.Plan.Inventory.Rollout.DrainTimeout), d.Precautions(nodes))
 		}
 	}
 }

@@ -16,8 +16,12 @@ import (
 )
 
 // restartableProxies returns the value of workload.Protection.Proxies. A kube-proxy with a pending
-// change may restart only in its rolling update.
+// change may restart only in its rolling update. An ingress controller follows the endpoints itself,
+// so the restart of kube-proxy would not protect its requests.
 func (d *Delta) restartableProxies() map[string]string {
+	if workload.PlacementOf(d.View).HasIngress {
+		return nil
+	}
 	inv, items := d.Plan.Inventory, model.ItemsByID(d.Items)
 	_, moved := inv.KubeProxy.Settings["metricsBindAddress"]
 	urls := map[string]string{}
@@ -60,8 +64,9 @@ func (d *Delta) pendingNodes() (nodes []string) {
 	return nodes
 }
 
-// precautions announces what the maintenance of some nodes does besides its steps, and its fixed waits.
-func (d *Delta) precautions(nodes []workload.Maintenance) (risks []model.Problem) {
+// Precautions announces what the maintenance of some nodes does besides its steps, and its fixed waits.
+// A restart of the workloads has no nodes.
+func (d *Delta) Precautions(nodes []workload.Maintenance) (risks []model.Problem) {
 	add := func(code, format string, args ...any) {
 		risks = append(risks, model.Problem{Code: code, Host: model.Cluster, Summary: fmt.Sprintf(format, args...)})
 	}
@@ -96,7 +101,7 @@ func (d *Delta) precautions(nodes []workload.Maintenance) (risks []model.Problem
 func (d *Delta) restartsBeforeDrain(host string, nodes []workload.Maintenance) bool {
 	pod, _ := d.Observed.Facts(host).Pod(layout.APIServerPod)
 	return pod.Age < fact.Reconnection ||
-		slices.ContainsFunc(nodes[:len(nodes)-1], func(m workload.Maintenance) bool { return m.Node == host && m.Rest == workload.Stop }) ||
+		slices.ContainsFunc(nodes[:max(0, len(nodes)-1)], func(m workload.Maintenance) bool { return m.Node == host && m.Rest == workload.Stop }) ||
 		slices.ContainsFunc(d.Items, func(item model.Item) bool {
 			return item.Step.Host == host && item.Step.ID().Kind() == resource.KindStaticPod && item.Change.Changes()
 		})

@@ -58,7 +58,7 @@ func DrainRisks(v model.View) (risks []model.Problem) {
 }
 
 // BudgetRisks reports the pods whose disruption budget stops, or may stop, a run at the drain of a node.
-// If the node returns to service with the same pod network, a crash-looping pod can stay on it.
+// If the node returns to service with the same pod network, a failing pod can stay on it.
 func BudgetRisks(inv *inventory.Inventory, node string, pods []fact.NodePod, returns bool) (risks []model.Problem) {
 	for _, pod := range pods {
 		if pod.Budget == "" {
@@ -75,8 +75,8 @@ func BudgetRisks(inv *inventory.Inventory, node string, pods []fact.NodePod, ret
 		case fact.BudgetManaged:
 			risk.Summary = fmt.Sprintf("the disruption budget %s may block the eviction of %s: the drain waits up to %s for its operator to react to the cordon", pod.Budget, pod, limit)
 		}
-		if pod.Crashing && returns && !strings.Contains(pod.Budget, ",") { // several budgets block any drain
-			risk.Summary = fmt.Sprintf("the disruption budget %s forbids evicting the crash-looping pod %s, so it stays on the node", pod.Budget, pod)
+		if pod.Failing && returns && !strings.Contains(pod.Budget, ",") { // several budgets block any drain
+			risk.Summary = fmt.Sprintf("the disruption budget %s forbids evicting the failing pod %s, so it stays on the node", pod.Budget, pod)
 		}
 		risks = append(risks, risk)
 	}

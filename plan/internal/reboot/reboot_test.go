@@ -237,3 +237,16 @@ func TestOperatorNeedsOnlyAnAPIServer(t *testing.T) {
 		}
 	}
 }
+
+func TestIngressNeedsTheWaitForReconnection(t *testing.T) {
+	d := plantest.Upgradable(36, 3)
+	d.Masters = 1
+	for _, ingress := range []bool{false, true} {
+		delta := rebootDelta(t, plantest.Living(t, plantest.LoadDraft(t, d)), d, plan.RebootOptions{}, nil, func(o plan.Observed) {
+			o.Cluster.Put(fact.Key{Kind: fact.KindPlacement}, fact.Placement{HasIngress: ingress})
+		})
+		if said := fmt.Sprint(delta.Risks); strings.Contains(said, "2m0s for the nodes to reconnect") != ingress || (delta.Protection().Proxies == nil) != ingress {
+			t.Errorf("ingress %t: %s", ingress, said)
+		}
+	}
+}

@@ -58,6 +58,7 @@ func (p Planner) Diff(v model.View) *apply.Delta {
 	d.Risks = append(d.Risks, model.Problem{Code: "rotation-restarts-workloads", Host: model.Cluster,
 		Summary: "each workload whose pods have a service account token must restart " + when, Hint: "kinstall restarts them, unless you add -keep-pods"})
 	if restarts, err := v.Observed.Cluster.Restarts(); err == nil && d.KnowsWorkloads(restarts.Placement) {
+		d.Risks = append(d.Risks, d.Precautions(nil)...)
 		effects, problems := workload.ForecastRestarts(restarts, when)
 		d.Workloads, d.Problems = append(d.Workloads, effects...), append(d.Problems, problems...)
 	}

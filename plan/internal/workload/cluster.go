@@ -68,11 +68,11 @@ func (g *group) hasQuorum() bool {
 // isBroken reports whether a group is down without the run, which then owes it nothing. Replicas that
 // are only starting don't count, because the run can protect them once they are ready.
 func (g *group) isBroken() bool {
-	return g.ready == 0 && len(g.pods) == 1 || g.isCrashing()
+	return g.ready == 0 && len(g.pods) == 1 || g.isFailing()
 }
 
-func (g *group) isCrashing() bool {
-	return g.ready == 0 && slices.ContainsFunc(g.pods, func(p *pod) bool { return p.Crashing })
+func (g *group) isFailing() bool {
+	return g.ready == 0 && slices.ContainsFunc(g.pods, func(p *pod) bool { return p.Failing })
 }
 
 // extendsAPI reports whether API requests fail while a group is down.

@@ -94,10 +94,10 @@ func (all verdicts) add(g *group, v verdict) {
 // addBroken names the workloads that the run ignores, because they are down before it.
 func (all verdicts) addBroken(groups map[string]*group) {
 	for _, g := range groups {
-		if p := g.pods[0]; g.isBroken() && p.Role == fact.Replica || g.isCrashing() && p.Role == fact.NodeOnly { // a static pod's readiness lags
+		if p := g.pods[0]; g.isBroken() && p.Role == fact.Replica || g.isFailing() && p.Role == fact.NodeOnly { // a static pod's readiness lags
 			state := "is not ready"
-			if g.isCrashing() {
-				state = "is crash-looping"
+			if g.isFailing() {
+				state = "is failing"
 			}
 			all.add(g, verdict{rank: rankBroken, code: CodeBroken, pod: p, node: p.Node, text: state + " before the run, and is not protected"})
 		}

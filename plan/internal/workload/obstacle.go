@@ -25,6 +25,7 @@ const (
 	oldKubelet
 	namesNode
 	localVolume
+	earlierPodFails
 
 	// These are the scheduler's filters, in the order in which find applies them. If no node passes
 	// all of them, the last filter that rejects a node is the most useful explanation.
@@ -36,16 +37,17 @@ const (
 )
 
 var obstacleClauses = map[obstacleKind]string{
-	notEvicted:   "its pods are not evicted",
-	podsEnd:      "its pods end",
-	podsStay:     "its pods don't move",
-	oldKubelet:   "a kubelet older than 1.35 reports its pods as not ready when it starts",
-	namesNode:    "it sets nodeName",
-	localVolume:  "a pod is on a local volume",
-	noOtherNode:  "no other node is in service",
-	nodeAffinity: "no other node matches its node selector or affinity",
-	taints:       "it does not tolerate the taints of the other nodes",
-	antiAffinity: "its anti-affinity allows no other node",
+	notEvicted:      "its pods are not evicted",
+	podsEnd:         "its pods end",
+	podsStay:        "its pods don't move",
+	oldKubelet:      "a kubelet older than 1.35 reports its pods as not ready when it starts",
+	namesNode:       "it sets nodeName",
+	localVolume:     "a pod is on a local volume",
+	earlierPodFails: "its StatefulSet recreates no pod while an earlier one is failing",
+	noOtherNode:     "no other node is in service",
+	nodeAffinity:    "no other node matches its node selector or affinity",
+	taints:          "it does not tolerate the taints of the other nodes",
+	antiAffinity:    "its anti-affinity allows no other node",
 }
 
 // String returns a clause about the pod's workload.

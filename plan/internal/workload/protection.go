@@ -68,13 +68,18 @@ type Protection struct {
 	groups   map[string]*group // as the plan has observed them
 }
 
+// PlacementOf returns the pods that a plan has observed. It is empty if no pod stops.
+func PlacementOf(v model.View) fact.Placement {
+	if restarts, err := v.Observed.Cluster.Restarts(); err == nil {
+		return restarts.Placement
+	}
+	placement, _ := v.Observed.Cluster.Placement()
+	return placement
+}
+
 // NewProtection returns the limits of a plan with these effects.
 func NewProtection(v model.View, effects []Effect) Protection {
-	placement, _ := v.Observed.Cluster.Placement() // empty if no pod stops
-	if restarts, err := v.Observed.Cluster.Restarts(); err == nil {
-		placement = restarts.Placement
-	}
-	p := Protection{accepted: AcceptedBy(v.Plan), effects: map[string]Effect{}, groups: newCluster(placement).groups}
+	p := Protection{accepted: AcceptedBy(v.Plan), effects: map[string]Effect{}, groups: newCluster(PlacementOf(v)).groups}
 	for _, e := range effects {
 		if !p.effects[e.Subject()].Outage { // a plan can have several forecasts
 			p.effects[e.Subject()] = e
@@ -95,10 +100,10 @@ func (p Protection) Ignores(subject string) bool {
 	return p.Accepts(subject) || g != nil && g.isBroken()
 }
 
-// WasCrashing reports whether the plan has named a subject as crash-looping. Its outages mean nothing.
-func (p Protection) WasCrashing(subject string) bool {
+// WasFailing reports whether the plan has named a subject as failing. Its outages mean nothing.
+func (p Protection) WasFailing(subject string) bool {
 	g := p.groups[subject]
-	return g != nil && g.isCrashing()
+	return g != nil && g.isFailing()
 }
 
 // WasReady reports whether the plan saw a ready pod of a subject.
@@ -119,20 +124,20 @@ func (p Protection) Unannounced(now fact.Placement, node string, batch []string,
 		}
 	}
 	for i := range now.Pods {
-		now.Pods[i].Crashing = false // a new pod may crash only until its database has moved
+		now.Pods[i].Failing = false // a new pod may fail only until its database or registry has moved
 	}
 	m := Maintenance{Node: node, Verb: "is out of service", Drain: drain}
 	if !drain {
 		m.Rest = Stop
 	}
 	effects, _ := Forecast(now, [][]Maintenance{{m}}, Options{Accepted: p.accepted})
-	effects = slices.DeleteFunc(effects, func(e Effect) bool { return !e.Outage && e.Code != CodeStaysUp || p.MayStop(e.Subject()) })
+	effects = slices.DeleteFunc(effects, func(e Effect) bool { return !e.Outage && e.Code != CodeStaysUp })
 	// Only the workload's verdict is final, because a new pod is no endpoint until it has an address.
 	down := map[string]bool{}
 	for _, e := range effects {
 		down[e.Subject()] = true
 	}
-	return Distinct(slices.DeleteFunc(effects, func(e Effect) bool { return !down[e.Workload] }))
+	return Distinct(slices.DeleteFunc(effects, func(e Effect) bool { return !down[e.Workload] || p.MayStop(e.Subject()) }))
 }
 
 // Accepts reports whether the user accepts the outage of a subject, or all its pods end by themselves.

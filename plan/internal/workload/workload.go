@@ -114,7 +114,7 @@ func (f *forecast) maintain(batch []Maintenance) {
 	losses := map[*group]*loss{}
 	for _, p := range pods {
 		out, needy := p.node.out, p.groups()
-		keepsRunning := (p.Role == fact.NodeOnly || !out.Drain) && out.Rest < Stop
+		keepsRunning := (p.Role == fact.NodeOnly || !out.Drain || p.NotRecreated && !out.Final) && out.Rest < Stop
 		switch {
 		case !p.Ready, keepsRunning && (out.Rest == KeepRunning || !p.Probed):
 			needy = nil
@@ -150,6 +150,10 @@ func (f *forecast) stop(p *pod) stopped {
 		p.end()
 	case p.Role == fact.NodeOnly:
 		if s.why.kind = podsStay; out.Final {
+			p.move(nil)
+		}
+	case p.NotRecreated:
+		if s.why.kind, p.app.stranded = earlierPodFails, true; out.Final || out.Rest == Recreate {
 			p.move(nil)
 		}
 	case out.Drain:
@@ -289,7 +293,7 @@ func readyOf(g *group, ready int, one *pod) string {
 func (f *forecast) expectsReplica(g *group) bool {
 	return slices.ContainsFunc(g.pods, func(p *pod) bool {
 		switch {
-		case p.Ready || p.Crashing || p.Role == fact.Job:
+		case p.Ready || p.Failing || p.Role == fact.Job:
 			return false
 		case p.node != nil && p.node.Ready:
 			return p.node.out == nil

@@ -68,7 +68,7 @@ func TestForecast(t *testing.T) {
 	now := time.Date(2026, 6, 1, 0, 0, 0, 0, time.UTC)
 	cpus := func(n int64) func(*fact.PlacedPod) { return func(p *fact.PlacedPod) { p.Requests["cpu"] = n * 1000 } }
 	unready := func(p *fact.PlacedPod) { local(p); p.Ready = false }
-	crashing := func(p *fact.PlacedPod) { p.Ready, p.Crashing = false, true }
+	crashing := func(p *fact.PlacedPod) { p.Ready, p.Failing = false, true }
 	budget := &fact.Budget{Name: "w", Allowed: 1}
 	for _, c := range []struct {
 		name    string
@@ -81,8 +81,10 @@ func TestForecast(t *testing.T) {
 		{name: "another node's pod", pods: replicas("w", local, "b")},
 		{name: "already down", pods: replicas("w", unready, "a"), want: "w is not ready before the run, and is not protected"},
 		{name: "all replicas are starting", pods: replicas("w", unready, "a", "b")},
-		{name: "a crash loop", pods: replicas("w", crashing, "a", "b"), want: "w is crash-looping before the run, and is not protected"},
+		{name: "a crash loop", pods: replicas("w", crashing, "a", "b"), want: "w is failing before the run, and is not protected"},
 		{name: "the other replica crashes", pods: append(replicas("w", nil, "a"), replicas("w", crashing, "b")...), want: "! w is down while it moves from a to another node: 1 of 2 replicas ready"},
+		{name: "an earlier pod of a StatefulSet fails", pods: append(replicas("w", crashing, "b"), replicas("w", func(p *fact.PlacedPod) { p.NotRecreated = true }, "a", "b")...),
+			want: "w has only 1 of 3 replicas while a reboots: its StatefulSet recreates no pod while an earlier one is failing"},
 		{name: "only the first node's pods move twice", pods: append(replicas("v", nil, "a"), replicas("w", nil, "b")...), batches: reboots([][]string{{"a"}, {"b"}}, true),
 			want: "! v is down while it moves from a to another node: 1 replica; down again when the new node is drained\n! w is down while it moves from b to another node: 1 replica"},
 		{name: "a DaemonSet", pods: replicas("w", func(p *fact.PlacedPod) { p.Role = fact.NodeOnly }, "a")},
@@ -232,5 +234,14 @@ func TestUnannouncedWaitsForAPodWithoutAnAddress(t *testing.T) {
 	p.Pods = append(p.Pods, replicas("w", func(p *fact.PlacedPod) { p.Ready = false }, "b")...)
 	if got := (Protection{}).Unannounced(p, "a", nil, true); len(got) > 0 {
 		t.Errorf("with a starting pod: %+v", got)
+	}
+}
+
+func TestUnannouncedNamesANewService(t *testing.T) {
+	p := fact.Placement{Nodes: []fact.PlacementNode{newNode("a", ""), newNode("b", "")},
+		Pods: replicas("w", func(p *fact.PlacedPod) { p.Services = []*fact.Service{{Name: "s"}} }, "a")}
+	announced := Protection{effects: map[string]Effect{"w": {Outage: true}}}
+	if got := announced.Unannounced(p, "a", nil, true); len(got) != 1 || got[0].Service != "s" {
+		t.Errorf("got %+v", got)
 	}
 }

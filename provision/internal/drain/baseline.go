@@ -78,7 +78,7 @@ func (m *Maintenance) record(ctx context.Context, c *cluster.Client, name string
 			return slices.ContainsFunc(m.Delta.Workloads, func(e plan.WorkloadEffect) bool { return e.Stranded && e.Workload == w.String() })
 		})
 	}
-	b.ignore(m.Protection().WasCrashing)
+	b.ignore(m.Protection().WasFailing)
 	ready, err := countReady(ctx, c, b.Workloads, func(w workload, pod *corev1.Pod) bool { return countsFor(name)(w, pod) && !cluster.IsCrashing(pod) })
 	if err != nil {
 		return err

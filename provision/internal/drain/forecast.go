@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/internal/step"
@@ -41,7 +42,10 @@ func (f *forecast) check(ctx context.Context, c *cluster.Client, holding []strin
 	outages := f.Protection().Unannounced(placement, f.node, f.batch(), f.drain)
 	var summaries, subjects []string
 	for _, w := range local {
-		if !slices.Contains(holding, w.String()) {
+		holds := func(e plan.WorkloadEffect) bool {
+			return e.Workload == w.String() && slices.Contains(holding, e.Subject())
+		}
+		if !slices.Contains(holding, w.String()) && !slices.ContainsFunc(outages, holds) {
 			continue
 		}
 		pods := 0
@@ -82,17 +86,24 @@ func (f *forecast) batch() []string {
 	return nil
 }
 
-// broken returns the node's crash-looping pods, if the node returns to service with the same pod network.
-func (f *forecast) broken() (pods []string) {
+// staying returns the values of cluster.Guard's Broken and Stay. They are empty unless the node returns
+// to service with the same pod network.
+func (f *forecast) staying() (broken, stay []string) {
 	host, _ := f.Fleet.Inventory.Host(f.node)
 	if upgraded := f.Delta.Upgrade != nil && host.State != inventory.StateDrained; f.batch() == nil || !upgraded && !f.Delta.Plan.Reboots() {
-		return nil
+		return nil, nil
 	}
 	found, _ := f.Delta.Observed.Cluster.Node(f.node)
 	for _, pod := range found.Pods {
-		if pod.Crashing {
-			pods = append(pods, pod.String())
+		if pod.Failing {
+			broken = append(broken, pod.String())
 		}
 	}
-	return pods
+	placement, _ := f.Delta.Observed.Cluster.Placement()
+	for _, pod := range placement.Pods {
+		if pod.NotRecreated {
+			stay = append(stay, pod.Name)
+		}
+	}
+	return broken, stay
 }

@@ -190,7 +190,7 @@ func (w *Watcher) measure(ctx context.Context, name string, all map[string][]End
 	deleted := len(all) == 0 && IsDeleted(ctx, w.client, name)
 	ready, before := readyPods(name, slices.Concat(slices.Collect(maps.Values(all))...)), w.services[name]
 	up := len(ready) > 0
-	begins := before != nil && before.up && !up && !w.limits.WasCrashing(Subject(name)) && !w.excused(ctx, before.last)
+	begins := before != nil && before.up && !up && !w.limits.WasFailing(Subject(name)) && !w.excused(ctx, before.last)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if deleted {

@@ -45,6 +45,12 @@ func Placement(ctx context.Context, c *cluster.Client) fact.Placement {
 	if err == nil {
 		err = c.EachPod(ctx, "", "", r.addPod)
 	}
+	if err == nil {
+		err = markNotRecreated(ctx, c, r.Pods)
+	}
+	if err == nil {
+		r.HasIngress, err = hasIngress(ctx, c)
+	}
 	if err != nil {
 		return fact.Placement{Err: err.Error()}
 	}
@@ -119,7 +125,7 @@ func (r *reader) addPod(pod *corev1.Pod) {
 		return
 	}
 	p := fact.PlacedPod{
-		Node: pod.Spec.NodeName, Ready: cluster.IsSteady(pod), Crashing: cluster.IsCrashing(pod), Started: pod.CreationTimestamp.Time,
+		Name: pod.Namespace + "/" + pod.Name, Node: pod.Spec.NodeName, Ready: cluster.IsSteady(pod), Failing: cluster.IsFailing(pod), Started: pod.CreationTimestamp.Time,
 		Requests: amounts(requests.PodRequests(pod, requests.PodResourcesOptions{})), NodeSelector: pod.Spec.NodeSelector, Tolerations: pod.Spec.Tolerations,
 	}
 	p.Workload, p.Role = cluster.WorkloadOf(pod)

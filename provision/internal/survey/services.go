@@ -3,6 +3,7 @@ package survey
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"path"
@@ -82,6 +83,15 @@ func readServices(ctx context.Context, c *cluster.Client) (*services, error) {
 		})
 	}
 	return all, err
+}
+
+// hasIngress reports whether the cluster has an IngressClass or a GatewayClass.
+func hasIngress(ctx context.Context, c *cluster.Client) (found bool, err error) {
+	note := func(*metav1.PartialObjectMetadata) { found = true }
+	if err = each(ctx, c, "gateway.networking.k8s.io/v1", "GatewayClass", note); err == nil || errors.Is(err, cluster.ErrNoKind) {
+		err = each(ctx, c, "networking.k8s.io/v1", "IngressClass", note)
+	}
+	return found, err
 }
 
 // of returns the Services of a pod, and notes whether they are needed to create such a pod.
