@@ -37,9 +37,22 @@ func readSettings(r Request, old, next *side) {
 			old.named[missing] = file
 		}
 	})
+	old.addStepOrder(next)
+	next.addStepOrder(old)
 	if !r.extracted || old.lockFile != nil || r.tracked[next.name(inventory.LockPath(r.New))] {
 		addPins(old, next)
 	}
+}
+
+// addStepOrder makes a setting of the order of the steps that both inventories have.
+func (s *side) addStepOrder(other *side) {
+	var names []any
+	for _, step := range s.inv.Steps {
+		if other.settings["step "+strconv.Quote(step.Name)].Block {
+			names = append(names, step.Name)
+		}
+	}
+	s.settings["step.order"] = inventory.Setting{Value: names}
 }
 
 // addPins makes settings of the lock files' digests, for the downloads that both inventories need.

@@ -86,6 +86,9 @@ func Compare(old, next Side) []Edit {
 		if renamed(a, b, old.filesOf(a), next.filesOf(b)) && ruleOf(path) != "pki.signer.command" {
 			continue
 		}
+		if ruleOf(path) == "host.pool" && (a.Value == nil && !old.hasBatch(b.Value) || b.Value == nil && !next.hasBatch(a.Value)) {
+			continue // a host's pool is a setting only while the pool has a batch size, whose edit is listed
+		}
 		if !reflect.DeepEqual(a.Value, b.Value) || a.SSHConfig != b.SSHConfig {
 			edits = append(edits, editOf(path, a, b))
 		}
@@ -93,6 +96,8 @@ func Compare(old, next Side) []Edit {
 	}
 	return edits
 }
+
+func (s Side) hasBatch(pool any) bool { return s.Settings["pool "+encode(pool)+".batch"].Value != nil }
 
 // renamed reports whether a setting names only files, whose content stays the same.
 func renamed(a, b inventory.Setting, old, next []File) bool {

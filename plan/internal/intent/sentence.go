@@ -109,6 +109,8 @@ func (e Edit) difference() string {
 func sentence(name string, e Edit) string {
 	if e.block && ruleOf(e.Setting) == "removed" { // "removed" is not a noun
 		name = "the block " + name
+	} else if e.Setting == "step.order" { // it is no attribute
+		name = "the order of steps"
 	}
 	var text string
 	switch {

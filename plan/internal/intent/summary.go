@@ -247,7 +247,9 @@ func (s *summarizer) settings() {
 			continue
 		}
 		if s.Edits[i].When = timingOf(ruleOf(e.Setting)); s.Edits[i].When == "" && !hasSteps {
-			s.Edits[i].When = idle
+			if s.Edits[i].When = idle; ruleOf(e.Setting) == "step" {
+				s.Edits[i].When = "on new hosts"
+			}
 		}
 	}
 	var rest []Edit
@@ -261,7 +263,10 @@ func (s *summarizer) settings() {
 		case own == "": // a host that gets no step
 			s.Lines, i = append(s.Lines, Line{Host, sentence(e.Setting, e)}), i+len(inside)
 		case e.removesBlock() && ruleOf(e.Setting) == "addon":
-			s.Lines, i = append(s.Lines, Line{Addon, "Stops managing " + e.Setting + "; this plan deletes none of its objects."}), i+len(inside)
+			s.Lines, i = append(s.Lines, Line{Addon, "Removes the block " + e.Setting + "; this plan deletes none of its objects."}), i+len(inside)
+		case e.addsBlock() && ruleOf(e.Setting) == "addon":
+			s.say(Addon, "Adds the add-on %s%s; this plan changes none of its objects.", strings.Trim(strings.TrimPrefix(e.Setting, "addon "), `"`), s.with(e.Setting, "addon.values"))
+			i += len(inside)
 		case e.removesBlock():
 			rest, i = append(rest, e), i+len(inside)
 		case e.routine, e.addsBlock() && e.After == inventory.Present && slices.ContainsFunc(inside, func(e Edit) bool { return !e.routine }):

@@ -31,7 +31,7 @@ var timings = []struct{ rules, when string }{
 	{"cluster.timeout_factor preparation.max_clock_skew addon.ignore_changes step.unless step.creates", "in every plan and apply"},
 	{"addon.after addon.timeout", "when the add-on is applied or removed"},
 	{"addon.objects", "when kinstall installs the add-on again"},
-	{"step.run", "on new hosts, and wherever the step must run again"},
+	{"step.run step.order", "on new hosts, and wherever the step must run again"},
 	{"addon.hooks", "when the add-on is removed or installed again"},
 	{"step.hosts step.roles step.labels load_balancer.listen.roles load_balancer.listen.labels", "on each host that matches, now or later"},
 	{"preparation.set_hostname host.hostname", "on a machine that has another hostname"},

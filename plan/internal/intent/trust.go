@@ -25,7 +25,7 @@ var trusts = []struct{ Code, title, rules string }{
 	{Code: "trust-sources", title: "where programs come from", rules: `artifacts.source artifacts.sha256 artifacts.images lock.artifacts runtime.registry.mirrors
 		runtime.proxy runtime.package runtime.sandbox_image runtime.settings.registry-mirrors runtime.settings.insecure-registries
 		kubelet.settings.staticPodURL addon.repository addon.chart addon.manifests`},
-	{Code: "trust-root", title: "what runs as root", rules: `step.run step.unless step.creates step.packages step.files step.unit step.hosts step.roles step.labels step.count step.mode
+	{Code: "trust-root", title: "what runs as root", rules: `step.run step.unless step.creates step.packages step.files step.unit step.hosts step.roles step.labels step.count step.mode step.order
 		rollout.check.run backup.after api_server.mount controller_manager.mount scheduler.mount`},
 }
 
@@ -91,17 +91,15 @@ func (s *summarizer) scripts() (hosts groups) {
 var (
 	// metadataField matches the field of an object that a new version of a chart always changes.
 	metadataField = regexp.MustCompile(`(?m)^metadata:.*\n(?: .*\n)*`)
-	// aggregationLabel matches the labels that add a ClusterRole's rules to another one.
-	aggregationLabel = regexp.MustCompile(`.*aggregate-to.*\n`)
-	accessGroups     = regexp.MustCompile(`(?m)^(apiVersion: |object:)(rbac\.authorization|admissionregistration)\.k8s\.io/`)
+	// accessLabels matches the labels that aggregate a ClusterRole, or set a namespace's Pod Security level.
+	accessLabels = regexp.MustCompile(`(?m)^    (\S*aggregate-to\S*|pod-security\.kubernetes\.io/enforce): .*\n`)
+	accessGroups = regexp.MustCompile(`(?m)^(apiVersion: |object:)(rbac\.authorization|admissionregistration)\.k8s\.io/`)
 )
 
 // accessIn returns the roles, bindings and admission rules in a manifest.
 func accessIn(manifest string) string {
 	documents := slices.DeleteFunc(strings.Split(manifest, "---\n"), func(document string) bool { return !accessGroups.MatchString(document) })
-	return metadataField.ReplaceAllStringFunc(strings.Join(documents, ""), func(metadata string) string {
-		return strings.Join(aggregationLabel.FindAllString(metadata, -1), "")
-	})
+	return metadataField.ReplaceAllString(strings.Join(documents, ""), "") + strings.Join(accessLabels.FindAllString(manifest, -1), "")
 }
 
 // permissions names the objects of add-ons that change who has access.
