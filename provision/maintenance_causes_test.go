@@ -152,7 +152,7 @@ func orderedPodStays(t *testing.T, w *addonWorld) {
 	for allowed := range 2 {
 		w.setStatus(t, "-f objects.yaml", fmt.Sprintf(`{"observedGeneration":1,"expectedPods":3,"desiredHealthy":1,"disruptionsAllowed":%d}`, allowed))
 		ctx, cancel := context.WithCancel(t.Context())
-		err := client.DrainGuarded(ctx, "c", cluster.Guard{Stay: stay}, func(string) { cancel() })
+		err := client.DrainGuarded(ctx, "c", cluster.Guard{Stay: stay, Keep: func(string) int { return 2 }}, func(string) { cancel() })
 		if cancel(); (err == nil) != (allowed > 0) {
 			t.Errorf("the budget allows %d: %v", allowed, err)
 		}

@@ -21,10 +21,13 @@ func Previous(old, changed string) string {
 	for line := range strings.Lines(old) {
 		surplus[line]--
 	}
-	var successors [][]string // the parts before and after the secrets
+	var successors []*regexp.Regexp // with a group for each secret
 	for line := range strings.Lines(changed) {
-		if parts := marker.Split(line, -1); len(parts) > 1 && surplus[line] > 0 {
-			successors = append(successors, []string{parts[0], parts[len(parts)-1]})
+		if parts := marker.Split(strings.ToValidUTF8(line, "\uFFFD"), -1); len(parts) > 1 && surplus[line] > 0 {
+			for i := range parts {
+				parts[i] = regexp.QuoteMeta(parts[i])
+			}
+			successors = append(successors, regexp.MustCompile("^"+strings.Join(parts, "(.*)")+"$"))
 		}
 	}
 	var shown strings.Builder
@@ -34,17 +37,27 @@ func Previous(old, changed string) string {
 		if depth >= 0 && (indentation > depth || line == "\n") {
 			continue
 		}
-		depth = -1
-		for _, s := range successors {
-			rest, begins := strings.CutPrefix(line, s[0])
-			if value, ends := strings.CutSuffix(rest, s[1]); begins && ends && surplus[line] < 0 && !marker.MatchString(value) {
-				if line = s[0] + before + s[1]; s[1] == "\n" {
-					depth = len(s[0]) - len(strings.TrimLeft(s[0], " "))
+		if depth = -1; surplus[line] < 0 {
+			if hidden := hideGroups(line, successors); hidden != line {
+				if line = hidden; strings.HasSuffix(line, before+"\n") {
+					depth = indentation
 				}
-				break
 			}
 		}
 		shown.WriteString(line)
 	}
 	return shown.String()
+}
+
+// hideGroups hides the groups of each pattern that matches a line.
+func hideGroups(line string, patterns []*regexp.Regexp) string {
+	for _, pattern := range patterns {
+		at := pattern.FindStringSubmatchIndex(line)
+		for i := len(at) - 2; i > 0; i -= 2 {
+			if value := line[at[i]:at[i+1]]; marker.FindString(value) != value {
+				line = line[:at[i]] + before + line[at[i+1]:]
+			}
+		}
+	}
+	return line
 }

@@ -102,6 +102,7 @@ func TestFormerValueOfADeclaredSecret(t *testing.T) {
 	for _, c := range []struct{ old, changed, want string }{
 		{"a: pine-needle\nb: one\n", "a: plum-blossom\nb: two\n", "a: " + before + "\nb: one\n"},
 		{"run --site=pine-needle -v\n", "run --site=plum-blossom -v\n", "run --site=" + before + " -v\n"},
+		{"run plum-blossom --site=pine-needle\n", "run plum-blossom --site=plum-blossom\n", "run " + Sensitive + " --site=" + before + "\n"},
 		{"a: |\n  pine\n\n  needle\nb: one\n", "a: plum-blossom\nb: one\n", "a: " + before + "\nb: one\n"},
 		{"- one\n- plum-blossom\n", "- two\n- plum-blossom\n", "- one\n- " + Sensitive + "\n"},
 		{"- one\n", "- one\n- plum-blossom\n", "- one\n"},

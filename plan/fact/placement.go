@@ -70,7 +70,7 @@ type PlacedPod struct {
 	Started  time.Time
 	Requests Amounts // includes one of the resource "pods"
 
-	// NotRecreated is true if its StatefulSet creates pods in order, and an earlier one is failing.
+	// NotRecreated is true if its StatefulSet creates pods in order, and an earlier one is failing or has no node.
 	NotRecreated bool
 
 	NamesNode    bool // its controller sets nodeName

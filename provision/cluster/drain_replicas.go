@@ -25,7 +25,7 @@ type Guard struct {
 	// Broken names the pods (NAMESPACE/NAME) that stay on the node if a budget forbids their eviction,
 	// and they are not ready.
 	Broken []string
-	// Stay names the pods that are not evicted. The drain still waits until they could be.
+	// Stay names the pods that are not evicted. The drain still waits until their budget allows it.
 	Stay []string
 	// Check runs before each round of evictions, with the subjects that are at their limit. Its error
 	// ends the drain. It may be nil.
@@ -71,7 +71,7 @@ func (d *drain) lastReplicas(ctx context.Context, pods []corev1.Pod) (spared map
 	spared = map[types.UID]string{}
 	for i := range pods {
 		pod := &pods[i]
-		if !IsSteady(pod) {
+		if !IsSteady(pod) || slices.Contains(d.guard.Stay, podFact(pod).String()) {
 			continue
 		}
 		if _, listed := services[pod.Namespace]; !listed {

@@ -153,7 +153,8 @@ func (f *forecast) stop(p *pod) stopped {
 			p.move(nil)
 		}
 	case p.NotRecreated:
-		if s.why.kind, p.app.stranded = earlierPodFails, true; out.Final || out.Rest == Recreate {
+		if s.why.kind = earlierPodFails; out.Final || out.Rest == Recreate {
+			p.app.stranded = true
 			p.move(nil)
 		}
 	case out.Drain:
@@ -197,6 +198,10 @@ func (f *forecast) judge(g *group, l loss) {
 	}
 	if budget, n := exceededBudget(stuck); budget != nil && g.service == nil {
 		say(rankBlocked, "drain-budget", "blocks the drain of %s: %d pods have no other node, and the disruption budget %s allows %d", on.Name, n, budget.Name, budget.Allowed)
+		if slices.ContainsFunc(stuck, func(s stopped) bool { return s.NotRecreated }) { // the dry run of an eviction does not use up the budget
+			f.problems = append(f.problems, model.Problem{Code: "drain-budget", Host: on.Name,
+				Summary: fmt.Sprintf("%s would lose more pods than the disruption budget %s allows", g.name, budget.Name), Hint: "repair its failing pod, or relax the budget"})
+		}
 		return
 	}
 	if f.Accepted.covers(g) {
@@ -254,7 +259,7 @@ func (f *forecast) switchOver(primary stopped, while string) {
 func exceededBudget(stuck []stopped) (*fact.Budget, int) {
 	unavailable := map[*fact.Budget]int{}
 	for _, s := range stuck {
-		if s.evicted {
+		if s.evicted || s.NotRecreated && s.from.out.Drain {
 			unavailable[s.Budget]++
 		}
 	}

@@ -15,7 +15,7 @@ import (
 func markNotRecreated(ctx context.Context, c *cluster.Client, pods []fact.PlacedPod) error {
 	firstFailing := map[string]int{}
 	for _, p := range pods {
-		if first, found := firstFailing[p.Workload]; p.Failing && (!found || ordinalOf(p) < first) {
+		if first, found := firstFailing[p.Workload]; (p.Failing || p.Node == "") && (!found || ordinalOf(p) < first) {
 			firstFailing[p.Workload] = ordinalOf(p)
 		}
 	}
