@@ -205,7 +205,7 @@ func TestAvailabilityUntidy(t *testing.T) {
     command: [sh, -c, '[ "$POD" != "$BROKEN" ] && exec sleep 9000']}]}}}}`, components.Toolbox))
 	w.awaitWorkloads(t, "default", "statefulset/db")
 	w.mustKubectl(t, "create", "configmap", "db", "--from-literal=BROKEN=db-0")
-	w.mustKubectl(t, "delete", "pod", "db-0")
+	w.mustKubectl(t, "delete", "--wait=false", "pod", "db-0")
 	eventually(t, 2*time.Minute, "the crash loops", func() string {
 		if r := w.mustRun(t, "reboot", "-dry-run", w.inventory); !strings.Contains(oneLine(r.stdout), "it stays on the node") || !strings.Contains(oneLine(r.stdout), "recreates no pod") {
 			return r.String()

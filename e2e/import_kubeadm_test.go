@@ -250,7 +250,7 @@ func (w *world) awaitWorkloads(t *testing.T, namespace string, workloads ...stri
 	t.Helper()
 	for _, workload := range workloads {
 		eventually(t, 3*time.Minute, workload+" is ready", func() string {
-			if r := w.kubectl(t, "-n", namespace, "rollout", "status", "--watch=false", workload); !strings.Contains(r.stdout, "successfully rolled out") {
+			if r := w.kubectl(t, "-n", namespace, "rollout", "status", "--watch=false", workload); !strings.Contains(r.stdout, "successfully rolled out") && !strings.Contains(r.stdout, "roll out complete") {
 				return r.String()
 			}
 			return ""
