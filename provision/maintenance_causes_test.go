@@ -133,10 +133,10 @@ func brokenPodStays(t *testing.T, w *addonWorld) {
 }
 
 func orderedPodStays(t *testing.T, w *addonWorld) {
-	w.statefulSets(t, "db")
-	w.readyPod(t, "db-2", "StatefulSet db", "b", "")
-	w.readyPod(t, "db-10", "StatefulSet db", "c", "")
-	w.setStatus(t, "pod/db-2", `{"containerStatuses":[{"name":"c","state":{"waiting":{"reason":"ImagePullBackOff"}}}]}`)
+	w.statefulSets(t, "queue")
+	w.readyPod(t, "queue-2", "StatefulSet queue", "b", "")
+	w.readyPod(t, "queue-10", "StatefulSet queue", "c", "")
+	w.setStatus(t, "pod/queue-2", `{"containerStatuses":[{"name":"c","state":{"waiting":{"reason":"ImagePullBackOff"}}}]}`)
 	_, client := w.session(t, "")
 	var stay []string
 	for _, p := range survey.Placement(t.Context(), client).Pods {
@@ -144,11 +144,11 @@ func orderedPodStays(t *testing.T, w *addonWorld) {
 			stay = append(stay, p.Name)
 		}
 	}
-	if !slices.Equal(stay, []string{"default/db-10"}) {
+	if !slices.Equal(stay, []string{"default/queue-10"}) {
 		t.Fatalf("these pods stay: %q", stay)
 	}
-	w.createObjects(t, "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: db}, spec: {selector: {}, minAvailable: 1}}")
-	w.setStatus(t, "pod/db-10", `{"phase":"Running"}`)
+	w.createObjects(t, "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: queue}, spec: {selector: {}, minAvailable: 1}}")
+	w.setStatus(t, "pod/queue-10", `{"phase":"Running"}`)
 	for allowed := range 2 {
 		w.setStatus(t, "-f objects.yaml", fmt.Sprintf(`{"observedGeneration":1,"expectedPods":3,"desiredHealthy":1,"disruptionsAllowed":%d}`, allowed))
 		ctx, cancel := context.WithCancel(t.Context())
@@ -157,7 +157,7 @@ func orderedPodStays(t *testing.T, w *addonWorld) {
 			t.Errorf("the budget allows %d: %v", allowed, err)
 		}
 	}
-	w.expect(t, "", "get pod db-10 -o jsonpath={.metadata.deletionTimestamp}")
+	w.expect(t, "", "get pod queue-10 -o jsonpath={.metadata.deletionTimestamp}")
 }
 
 func ingressIsFound(t *testing.T, w *addonWorld) {
