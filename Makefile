@@ -120,7 +120,7 @@ test: ## run the tests that need only Go; installs nothing (PKG=./plan selects o
 
 # GitHub's runners have no time for test-lab.
 .PHONY: test-slow
-test-slow: ## run the part of test-lab that needs neither root nor the lab's components
+test-slow: needs-test-slow ## run the part of test-lab that needs neither root nor the lab's components
 	$(QUICK_GC) KINSTALL_TESTS=lab KINSTALL_E2E=; $(TEST) $(PARALLEL) -timeout 30m -skip TestMakePackages ./plan/... ./cmd/internal/review ./packaging
 
 .PHONY: test-lab

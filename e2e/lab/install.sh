@@ -71,7 +71,7 @@ micromamba          | micromamba          | test-addons test-recipes | TestAddon
 # sets TARGET prints the sets of the table that a make target needs.
 sets() {
 	case $1 in
-	test-faults) echo unit ;;
+	test-faults | test-slow) echo unit ;;
 	test-race) echo cgo ;;
 	test-fuzz | test-recipes) ;;
 	test-lab) echo unit lab e2e ;;
