@@ -176,7 +176,8 @@ func (h *testHost) serve(line string, stdin io.Reader, stdout, stderr io.Writer)
 	})
 	cmd := exec.Command("/bin/sh", "-c", line)
 	cmd.Dir = h.dir
-	cmd.Env = []string{"PATH=" + h.bin + ":" + os.Getenv("PATH"), "HOME=" + h.dir, "HOST=" + h.dir, "LC_ALL=C"}
+	// If PATH lacked /usr/local/bin, package ssh would put it first, and real programs would replace the fakes.
+	cmd.Env = []string{"PATH=" + h.bin + ":" + os.Getenv("PATH") + ":/usr/local/bin", "HOME=" + h.dir, "HOST=" + h.dir, "LC_ALL=C"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // sshd also gives each command its own process group
 	cmd.Stdout, cmd.Stderr = io.MultiWriter(stdout, &locked{h}), io.MultiWriter(stderr, &locked{h})
 	pipe, err := cmd.StdinPipe()
