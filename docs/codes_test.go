@@ -25,7 +25,7 @@ const codesHead = `# Codes of problems, risks and findings
 
 Follow the hint that kinstall prints with the message. A linked code has more advice in [Troubleshooting](../guides/troubleshooting.md). Codes don't change between releases, but messages do.
 
-The table shows one message for each code, with … in place of a value. A cell is empty if kinstall composes the message at run time.
+The tables show one message for each code, and the [errors without a code](#errors-without-a-code), with … in place of a value. A cell is empty if kinstall composes its text at run time, or has none.
 
 | code | message |
 |---|---|
@@ -46,8 +46,9 @@ func TestCodes(t *testing.T) {
 	}
 	want := codesHead
 	for _, code := range slices.Sorted(maps.Keys(codes)) {
-		want += fmt.Sprintf("| %s | %s |\n", linkToGuide(guide, "`"+code+"`"), strings.ReplaceAll(codes[code], "|", `\|`))
+		want += fmt.Sprintf("| %s | %s |\n", linkToGuide(guide, "`"+code+"`"), cell(codes[code]))
 	}
+	want += errorsTable(t)
 	if *update {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 			t.Fatal(err)

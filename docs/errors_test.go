@@ -5,8 +5,8 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -15,41 +15,36 @@ import (
 	"testing"
 )
 
-// TestTroubleshootingIsComplete checks that troubleshooting.md quotes every error of plan and apply
-// that has its own type or a hint. The page may replace values with examples or "…". Messages with
-// a code are left to TestCodes.
-func TestTroubleshootingIsComplete(t *testing.T) {
-	page, err := os.ReadFile("guides/troubleshooting.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	quoted := regexp.MustCompile("`[^`\n]+`").FindAllString(string(page), -1)
+const errorsHead = `
+## Errors without a code
+
+| message | hint |
+|---|---|
+`
+
+// errorsTable lists every error of plan and apply that has its own type or a hint, but no code.
+func errorsTable(t *testing.T) string {
+	var rows []string
 	for _, m := range messages(t, "../plan", "../provision") {
-		if !slices.ContainsFunc(quoted, m.pattern().MatchString) {
-			t.Errorf("%s: troubleshooting.md has no line for %q: add one, with what it means and what to do", m.place, m.text)
-		}
+		rows = append(rows, fmt.Sprintf("| %s | %s |\n", cell(m.text), cell(m.hint)))
 	}
+	slices.SortFunc(rows, func(a, b string) int {
+		return strings.Compare(strings.ToLower(strings.TrimLeft(a, "|…:;, ")), strings.ToLower(strings.TrimLeft(b, "|…:;, ")))
+	})
+	return errorsHead + strings.Join(slices.Compact(rows), "")
 }
 
+// cell returns text as the content of a table's cell.
+var cell = strings.NewReplacer("|", `\|`, "\n", " ").Replace
+
 // message is a string in the source, with "…" in place of each value.
-type message struct {
-	place token.Position
-	text  string
-}
+type message struct{ text, hint string }
 
 var word = regexp.MustCompile(`\pL\S*`)
 
 // The method says reports whether the message has more than three words. A shorter string is only a
 // format, such as "%s: %w", and need not be documented.
 func (m message) says() bool { return len(word.FindAllString(m.text, -1)) > 3 }
-
-func (m message) pattern() *regexp.Regexp {
-	parts := strings.Split(strings.Trim(strings.ReplaceAll(m.text, "`", ""), "… :;,"), "…")
-	for i := range parts {
-		parts[i] = regexp.QuoteMeta(parts[i])
-	}
-	return regexp.MustCompile(strings.Join(parts, ".*"))
-}
 
 func messages(t *testing.T, roots ...string) []message {
 	var all []message
@@ -63,8 +58,8 @@ func messages(t *testing.T, roots ...string) []message {
 			case filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go"):
 				return nil
 			}
-			s := source{files: token.NewFileSet()}
-			if s.file, err = parser.ParseFile(s.files, path, nil, 0); err != nil {
+			var s source
+			if s.file, err = parser.ParseFile(token.NewFileSet(), path, nil, 0); err != nil {
 				return err
 			}
 			for _, declared := range s.file.Decls {
@@ -89,48 +84,61 @@ func messages(t *testing.T, roots ...string) []message {
 
 // source is a file that is searched for messages, one function at a time.
 type source struct {
-	files    *token.FileSet
 	file     *ast.File
 	function *ast.FuncDecl
+	hint     string // of the messages that are being added
 	found    []message
 }
 
 func (s *source) look(node ast.Node) bool {
 	switch n := node.(type) {
 	case *ast.CompositeLit:
-		var said ast.Expr
-		advised := false
+		var said, hint ast.Expr
 		for _, e := range n.Elts {
 			if field, ok := e.(*ast.KeyValueExpr); ok {
 				switch fmt.Sprint(field.Key) {
 				case "Code":
 					return true
 				case "hint", "Hint", "Advice", "Detail":
-					advised = true
+					hint = field.Value
 				case "Summary", "Err", "Reason", "text":
 					said = field.Value
 				}
 			}
 		}
-		if advised && said != nil {
-			s.add(said)
+		if hint != nil && said != nil {
+			s.add(said, template(hint))
 		}
 	case *ast.ReturnStmt:
 		if s.function.Recv != nil && s.function.Name.Name == "Error" && len(n.Results) == 1 {
-			s.add(n.Results[0])
+			s.add(n.Results[0], s.hintOfReceiver())
 		} else if len(n.Results) == 2 {
 			if change, ok := n.Results[0].(*ast.CompositeLit); ok && fmt.Sprint(change.Type) == "Change" {
-				s.add(n.Results[1]) // record the error that a resource's Diff method returns
+				s.add(n.Results[1], "") // record the error that a resource's Diff method returns
 			}
 		}
 	}
 	return true
 }
 
+// hintOfReceiver returns the text of the method Hint that belongs to the current method's type, if
+// that text is always the same.
+func (s *source) hintOfReceiver() string {
+	receiver := func(f *ast.FuncDecl) string { return types.ExprString(f.Recv.List[0].Type) }
+	for _, declared := range s.file.Decls {
+		if f, ok := declared.(*ast.FuncDecl); ok && f.Name.Name == "Hint" && f.Recv != nil && receiver(f) == receiver(s.function) {
+			if only, ok := f.Body.List[0].(*ast.ReturnStmt); ok {
+				return template(only.Results[0])
+			}
+		}
+	}
+	return ""
+}
+
 // The method add records the text of an expression as a message. If that text is too short to be a
 // message, the method records the values that are assigned to the expression's variables instead.
-func (s *source) add(e ast.Expr) {
-	if s.note(e) {
+func (s *source) add(e ast.Expr, hint string) {
+	if s.hint = hint; s.note(e) {
 		return
 	}
 	ast.Inspect(e, func(node ast.Node) bool {
@@ -142,7 +150,7 @@ func (s *source) add(e ast.Expr) {
 }
 
 func (s *source) note(e ast.Expr) bool {
-	m := message{s.files.Position(e.Pos()), wording(e)}
+	m := message{gaps.ReplaceAllString(wording(e), "${2}…"), s.hint}
 	if m.says() {
 		s.found = append(s.found, m)
 	}
