@@ -2,6 +2,7 @@ package addon
 
 import (
 	"maps"
+	"regexp"
 	"slices"
 
 	"github.com/kinstall/kinstall/plan/internal/model"
@@ -50,9 +51,22 @@ func (c Changes) DeletedData() []string {
 	return slices.Concat(data, c.removedData(), slices.Collect(maps.Values(c.replacedByHooks())))
 }
 
-// removedData names the objects with data that the delta itself deletes.
+// generatedSecret matches the ID of a Secret whose name ends in kustomize's hash of its content.
+var generatedSecret = regexp.MustCompile(`^(v1/Secret/.*)-[2456789bcdfghkmt]{10}$`)
+
+// removedData names the objects with data that the delta itself deletes. It omits a generated Secret
+// that has a successor, because that is how kustomize edits a Secret.
 func (c Changes) removedData() (titles []string) {
+	successors := map[string]bool{}
+	for _, o := range model.ChangesOf[resource.Object](c.Items) {
+		if match := generatedSecret.FindStringSubmatch(o.ID().Name()); match != nil {
+			successors[match[1]] = true
+		}
+	}
 	for _, orphan := range model.ChangesOf[resource.Orphan](c.Items) {
+		if match := generatedSecret.FindStringSubmatch(orphan.Was.Name()); match != nil && successors[match[1]] {
+			continue
+		}
 		if o, isObject := resource.ParseObjectID(orphan.Was); isObject && o.HoldsData() {
 			titles = append(titles, o.Title())
 		}
