@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -149,14 +150,27 @@ func orderedPodStays(t *testing.T, w *addonWorld) {
 	}
 	w.createObjects(t, "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: queue}, spec: {selector: {}, minAvailable: 1}}")
 	w.setStatus(t, "pod/queue-10", `{"phase":"Running"}`)
-	for allowed := range 2 {
+	expect := func(name string, allowed int, g cluster.Guard, want string) {
+		t.Helper()
 		w.setStatus(t, "-f objects.yaml", fmt.Sprintf(`{"observedGeneration":1,"expectedPods":3,"desiredHealthy":1,"disruptionsAllowed":%d}`, allowed))
 		ctx, cancel := context.WithCancel(t.Context())
-		err := client.DrainGuarded(ctx, "c", cluster.Guard{Stay: stay, Keep: func(string) int { return 2 }}, func(string) { cancel() })
-		if cancel(); (err == nil) != (allowed > 0) {
-			t.Errorf("the budget allows %d: %v", allowed, err)
+		defer cancel()
+		if err := client.DrainGuarded(ctx, "c", g, func(string) { cancel() }); (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
+	keep := func(n int) func(string) int { return func(string) int { return n } }
+	expect("an exhausted budget", 0, cluster.Guard{Stay: stay}, "queue-10: ")
+	expect("a pod that keeps running", 0, cluster.Guard{Ignore: stay, Keep: keep(3)}, "")
+	expect("no other limit", 1, cluster.Guard{Stay: stay, Keep: keep(2)}, "")
+	expect("the majority", 1, cluster.Guard{Stay: stay, Keep: keep(3)}, "needs it for a majority")
+	w.readyPod(t, "queue-1", "StatefulSet queue", "c", "")
+	w.setStatus(t, "pod/queue-1", `{"phase":"Running"}`)
+	expect("another pod goes first", 1, cluster.Guard{Stay: stay}, "queue-1: it is terminating")
+	w.kubectl(t, "delete --force pod queue-1")
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	failsWith(t, client.DrainGuarded(ctx, "c", cluster.Guard{Stay: stay}, func(string) { cancel() }), "queue-10: ") // that pod has used up the budget
 	w.expect(t, "", "get pod queue-10 -o jsonpath={.metadata.deletionTimestamp}")
 }
 

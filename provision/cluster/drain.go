@@ -216,6 +216,10 @@ type drain struct {
 	replicated map[string]bool // the workloads that have had several pods during the drain
 }
 
+func (d *drain) stays(pod corev1.Pod) bool {
+	return slices.Contains(d.guard.Stay, podFact(&pod).String())
+}
+
 func (d *drain) failed(err error) error {
 	if bare := (*BarePodsError)(nil); errors.As(err, &bare) {
 		return bare
@@ -226,7 +230,9 @@ func (d *drain) failed(err error) error {
 // evictPods evicts the node's pods and reports whether none is left.
 func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 	pods, err := d.client.podsOn(ctx, d.node)
-	pods = slices.DeleteFunc(pods, func(pod corev1.Pod) bool { return !evictable(&pod) || slices.Contains(d.staying, pod.UID) })
+	pods = slices.DeleteFunc(pods, func(pod corev1.Pod) bool {
+		return !evictable(&pod) || slices.Contains(d.staying, pod.UID) || slices.Contains(d.guard.Ignore, podFact(&pod).String())
+	})
 	if err != nil {
 		return false, err
 	}
@@ -248,6 +254,9 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 	}
 	if len(pods) == 0 {
 		return true, nil
+	}
+	if others := slices.DeleteFunc(slices.Clone(pods), d.stays); len(others) > 0 { // a dry run does not use up a budget
+		pods = others
 	}
 	if d.guard.Keep != nil { // two drains must not each evict a pod because the other one's pod is ready
 		d.client.evicting.Lock()
@@ -272,7 +281,7 @@ func (d *drain) evictPods(ctx context.Context) (done bool, err error) {
 			continue
 		}
 		group.Go(func() (err error) {
-			reasons[i], budgets[i], err = d.client.evict(ctx, pod, slices.Contains(d.guard.Stay, podFact(&pod).String()))
+			reasons[i], budgets[i], err = d.client.evict(ctx, pod, d.stays(pod))
 			return err
 		})
 	}

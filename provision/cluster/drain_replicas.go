@@ -25,8 +25,11 @@ type Guard struct {
 	// Broken names the pods (NAMESPACE/NAME) that stay on the node if a budget forbids their eviction,
 	// and they are not ready.
 	Broken []string
-	// Stay names the pods that are not evicted. The drain still waits until their budget allows it.
+	// Stay names the pods that are not evicted, but stop with the node. After the other pods have left,
+	// the drain waits until Keep and their budget would allow each of them to be evicted.
 	Stay []string
+	// Ignore names the pods that keep running on the node.
+	Ignore []string
 	// Check runs before each round of evictions, with the subjects that are at their limit. Its error
 	// ends the drain. It may be nil.
 	Check func(ctx context.Context, kept []string) error
@@ -71,7 +74,7 @@ func (d *drain) lastReplicas(ctx context.Context, pods []corev1.Pod) (spared map
 	spared = map[types.UID]string{}
 	for i := range pods {
 		pod := &pods[i]
-		if !IsSteady(pod) || slices.Contains(d.guard.Stay, podFact(pod).String()) {
+		if !IsSteady(pod) {
 			continue
 		}
 		if _, listed := services[pod.Namespace]; !listed {
@@ -87,6 +90,9 @@ func (d *drain) lastReplicas(ctx context.Context, pods []corev1.Pod) (spared map
 			if spared[pod.UID], kept = "it is the last ready replica of "+subjects[at], append(kept, subjects[at]); ready[subjects[at]] > 1 {
 				spared[pod.UID] = subjects[at] + " needs it for a majority"
 			}
+			continue
+		}
+		if d.stays(*pod) { // the plan has announced the loss of all such pods, so they don't add up
 			continue
 		}
 		// The pods of a storage system may be unable to leave before the pods that use its volumes.

@@ -69,7 +69,7 @@ type batch struct {
 // load describes the replicas on some nodes.
 type load struct {
 	ready  map[*group]int       // has an entry for each group with a pod, also if none is ready
-	pinned map[*fact.Budget]int // the pods with a volume that limits their nodes
+	pinned map[*fact.Budget]int // the pods that may be unable to move
 	alone  bool
 }
 
@@ -86,7 +86,7 @@ func loadOf(n *node) load {
 				l.alone = l.alone || g.extendsAPI() && l.ready[g] == g.ready
 			}
 		}
-		if p.Role == fact.Replica && p.Budget != nil && len(p.Volumes) > 0 {
+		if p.Role == fact.Replica && p.Budget != nil && (len(p.Volumes) > 0 || p.NotRecreated) {
 			l.pinned[p.Budget]++
 		}
 	}

@@ -200,7 +200,7 @@ func (f *forecast) judge(g *group, l loss) {
 		say(rankBlocked, "drain-budget", "blocks the drain of %s: %d pods have no other node, and the disruption budget %s allows %d", on.Name, n, budget.Name, budget.Allowed)
 		if slices.ContainsFunc(stuck, func(s stopped) bool { return s.NotRecreated }) { // the dry run of an eviction does not use up the budget
 			f.problems = append(f.problems, model.Problem{Code: "drain-budget", Host: on.Name,
-				Summary: fmt.Sprintf("%s would lose more pods than the disruption budget %s allows", g.name, budget.Name), Hint: "repair its failing pod, or relax the budget"})
+				Summary: fmt.Sprintf("%s would lose more pods than the disruption budget %s allows", g.name, budget.Name), Hint: "repair its first pod that is failing or pending, or relax the budget"})
 		}
 		return
 	}

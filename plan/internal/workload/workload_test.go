@@ -160,6 +160,7 @@ func TestBatches(t *testing.T) {
 		{name: "all replicas", zones: "nnnnnn", pods: replicas("w", nil, "b", "c"), want: "[[a] [b d e] [c f]]"},
 		{name: "a replica remains", zones: "nnnnnn", pods: replicas("w", nil, "b", "c", "f"), want: "[[a] [b c d] [e f]]"},
 		{name: "a budget", zones: "nnnnnn", pods: replicas("w", func(p *fact.PlacedPod) { local(p); p.Budget = budget }, "a", "b", "c"), want: "[[a] [b d e] [c f]]"},
+		{name: "a budget of pods that stay", zones: "nnnnnn", pods: replicas("w", func(p *fact.PlacedPod) { p.NotRecreated, p.Budget = true, budget }, "a", "b", "c"), want: "[[a] [b d e] [c f]]"},
 		{name: "a majority", zones: "nnnnnn", pods: replicas("StatefulSet w", nil, "a", "b", "c"), want: "[[a] [b d e] [c f]]"},
 		{name: "a minority", zones: "nnnnnn", pods: replicas("StatefulSet w", nil, "a", "b", "c", "d", "e"), want: "[[a] [b c f] [d e]]"},
 		{name: "all endpoints", zones: "nnnnnn", pods: behind(&fact.Service{Name: "s"}, replicas("v", daemon, "b"), replicas("w", nil, "c")), want: "[[a] [b d e] [c f]]"},

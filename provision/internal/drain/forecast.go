@@ -86,24 +86,26 @@ func (f *forecast) batch() []string {
 	return nil
 }
 
-// staying returns the values of cluster.Guard's Broken and Stay. They are empty unless the node returns
+// staying returns a guard with the pods that may stay on the node. It names none unless the node returns
 // to service with the same pod network.
-func (f *forecast) staying() (broken, stay []string) {
+func (f *forecast) staying() (g cluster.Guard) {
 	host, _ := f.Fleet.Inventory.Host(f.node)
 	if upgraded := f.Delta.Upgrade != nil && host.State != inventory.StateDrained; f.batch() == nil || !upgraded && !f.Delta.Plan.Reboots() {
-		return nil, nil
+		return g
 	}
 	found, _ := f.Delta.Observed.Cluster.Node(f.node)
 	for _, pod := range found.Pods {
 		if pod.Failing {
-			broken = append(broken, pod.String())
+			g.Broken = append(g.Broken, pod.String())
 		}
 	}
 	placement, _ := f.Delta.Observed.Cluster.Placement()
 	for _, pod := range placement.Pods {
-		if pod.NotRecreated {
-			stay = append(stay, pod.Name)
+		if pod.NotRecreated && f.Delta.Plan.Reboots() {
+			g.Stay = append(g.Stay, pod.Name)
+		} else if pod.NotRecreated {
+			g.Ignore = append(g.Ignore, pod.Name)
 		}
 	}
-	return broken, stay
+	return g
 }

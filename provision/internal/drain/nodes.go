@@ -56,14 +56,13 @@ func (e Cluster) Drain(ctx context.Context, node string, report func(string)) er
 		return err
 	}
 	again := &forecast{Session: e.Session, node: node, drain: true}
-	broken, stay := again.staying()
-	err = client.DrainGuarded(ctx, node, cluster.Guard{
-		Keep: again.keep, Last: e.Protection().ExtendsAPI, Broken: broken, Stay: stay,
-		Check: func(ctx context.Context, kept []string) error { return again.check(ctx, client, kept) },
-		Services: func(ctx context.Context, namespace string) (map[string][]string, error) {
-			return servicesOfPods(ctx, client, namespace)
-		},
-	}, func(text string) { report(Topic + text) })
+	guard := again.staying()
+	guard.Keep, guard.Last = again.keep, e.Protection().ExtendsAPI
+	guard.Check = func(ctx context.Context, kept []string) error { return again.check(ctx, client, kept) }
+	guard.Services = func(ctx context.Context, namespace string) (map[string][]string, error) {
+		return servicesOfPods(ctx, client, namespace)
+	}
+	err = client.DrainGuarded(ctx, node, guard, func(text string) { report(Topic + text) })
 	if hopeless, ok := errors.AsType[*Error](err); ok {
 		return hopeless
 	}
