@@ -98,6 +98,7 @@ for name in a b; do object Pod p "spec: {containers: [{name: $name, image: i}]}"
 		"its checks":               {`sed -i '/^host/a state = "cordoned"' inventory.hcl; printf 'rollout {\ncheck "pool" { run = "zpool status" }\n}\n' >>inventory.hcl`, "sed -i s/cordoned/drained/ inventory.hcl", "zpool status"},
 		"an architecture":          {"", "sed -i '/^host/a architecture = \"arm64\"' inventory.hcl", "must be fixed"},
 		"an image archive":         {`touch a.tar; add 'artifacts { images = { "r.example/a:1" = "a.tar" } }'`, "", "No changes."},
+		"a large image archive":    {`truncate -s 17M a.tar; add 'artifacts { images = { "r.example/a:1" = "a.tar" } }'`, "echo >>a.tar", "[trust-sources]"},
 		"a remote chart":           {remote, "", "assumed to stay the same: r."},
 		"its version":              {remote, "sed -i s/1.0.0/1.0.1/ inventory.hcl", "need a download: r"},
 		"an encrypted file":        {"manifest s.yaml; encrypted a >s.yaml", "encrypted b >s.yaml", "than shown: s.yaml"},
@@ -129,7 +130,7 @@ func TestStrangersBranch(t *testing.T) {
 		`add 'locals { a = file("../outside/m.yaml") }'`, `add 'locals { a = file(".git/m.yaml") }'`, `add 'locals { a = file("~/m.yaml") }'`,
 		"mkdir pki; cp .git/m.yaml pki/etcd-ca.key; manifest pki/etcd-ca.key", "ln -sf ../outside/m.yaml inventory.hcl", "ln -s ../outside/m.yaml inventory.lock.hcl",
 		"ln -s ../outside inventory.d", "manifest $PWD/../outside", "mkdir m; ln -s ../../outside/m.yaml m; manifest m", "mkfifo m.yaml; manifest m.yaml",
-		"truncate -s 1G m.yaml; manifest m.yaml", "kustomization 'resources: [../../outside]'", "chart; ln -s ../../../outside/m.yaml c/templates", "chart; ln -s ../.git c/files",
+		"truncate -s 1T m.yaml; manifest m.yaml", "kustomization 'resources: [../../outside]'", "chart; ln -s ../../../outside/m.yaml c/templates", "chart; ln -s ../.git c/files",
 		`chart; sed -i 's|{ chart = "c" }|{\nchart = "c"\nvalues_files = ["../outside/m.yaml"]\n}|' inventory.hcl`, `add 'audit { policy_file = "../outside/m.yaml" }'`,
 	} {
 		if got := output(t, repository(t, "", script)); !strings.Contains(got, "diff reads nothing") || strings.Contains(got, "canary") {

@@ -13,6 +13,7 @@ import (
 	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // readSettings lists the settings of both inventories, and reads their files. It must precede readFiles,
@@ -76,7 +77,7 @@ func addPins(old, next *side) {
 
 func (s *side) readNamed(missing func(path string)) {
 	s.named = map[string]plan.OfflineFile{}
-	for _, setting := range s.settings {
+	for name, setting := range s.settings {
 		for _, path := range setting.Files {
 			if _, done := s.named[path]; done {
 				continue
@@ -84,8 +85,12 @@ func (s *side) readNamed(missing func(path string)) {
 				missing(path)
 				continue
 			}
-			file := plan.OfflineFile{Name: s.shorten(path), Digest: s.digest(path)}
-			if content, _ := s.content(path); utf8.Valid(content) && !bytes.ContainsRune(content, 0) {
+			content, err := s.content(path)
+			file := plan.OfflineFile{Name: s.shorten(path), Digest: resource.SHA256(content)}
+			if err != nil && strings.HasPrefix(name, "artifacts.images") { // only an image may exceed the limit
+				file.Digest = s.digest(path)
+			}
+			if utf8.Valid(content) && !bytes.ContainsRune(content, 0) {
 				file.Content = string(content)
 			}
 			s.named[path] = file
