@@ -37,9 +37,10 @@ grep -s '^nameserver' "$f"`,
 			Remedy: "remove the domain from `search`; this check is only a warning",
 			on:     component.OnNodes,
 			// getent exits with 2 even if no DNS server is reachable. Only bash prints the cause.
+			// systemd-resolved fails a query for the bare name, although its DNS servers work.
 			Script: beforeInstall + `grep -qs -E '^(search|domain)[[:blank:]]+[^.[:blank:]]' /etc/resolv.conf || exit
 name=kinstall-asks-for-a-name-that-nobody-has
-case $(LC_ALL=C timeout 5 bash -c ": </dev/udp/$name/9 && echo resolved" 2>&1) in
+case $(RES_OPTIONS=no-tld-query LC_ALL=C timeout 5 bash -c ": </dev/udp/$name/9 && echo resolved" 2>&1) in
 *"not known"* | *"No address"*) ;;
 *resolved | *connect:*) timeout 5 getent ahosts "$name" | head -n 1 ;;
 *) echo "` + unknown + `for wildcard DNS (no DNS server answers)" ;;
