@@ -9,6 +9,14 @@ import (
 // offerBalancer makes apt install the real packages of the load balancer again, as newer versions.
 const offerBalancer = `sed -i -E '/^Package: (haproxy|keepalived)$/,/^$/ s/^Version: .*/&~old/' /var/lib/dpkg/status`
 
+func (w *world) expectPatchedBalancer(t *testing.T, host string) {
+	t.Helper()
+	if old := w.ssh(t, host, `{ dpkg-query -W; cat /proc/[0-9]*/maps 2>/dev/null; } | grep -e '~old' -e 'haproxy (deleted)' || true`); old != "" {
+		t.Errorf("not patched: %s", old)
+	}
+	w.unchanged(t)
+}
+
 // TestAvailabilityAPIPort has the VIP on port 6443 of the control-plane nodes.
 func TestAvailabilityAPIPort(t *testing.T) {
 	partOf(t, "availability")
@@ -30,6 +38,14 @@ func TestAvailabilityAPIPort(t *testing.T) {
 	}
 	tell(t, []chapter{
 		{"installed", func(t *testing.T) { w.apply(t); w.unchanged(t); balanced(t) }},
+		{"the hosts restore a flushed redirect", func(t *testing.T) {
+			for _, host := range balancers {
+				w.ssh(t, host, `iptables -t nat -S | sed -n '/-j DNAT --to-destination .*:8443/ s/^-A/-D/p' | xargs -L 1 iptables -w -t nat`)
+				w.ssh(t, host, "systemctl start kinstall-repair")
+			}
+			balanced(t)
+			w.unchanged(t)
+		}},
 		{"the load balancer is patched without a lost request", func(t *testing.T) {
 			host := w.whoHolds(t)
 			w.ssh(t, host, offerBalancer)
@@ -38,10 +54,7 @@ func TestAvailabilityAPIPort(t *testing.T) {
 			if p := ended(); len(p.Lost) > 0 {
 				t.Errorf("lost: %v", p.Lost)
 			}
-			if old := w.ssh(t, host, `{ dpkg-query -W; cat /proc/[0-9]*/maps 2>/dev/null; } | grep -e '~old' -e 'haproxy (deleted)' || true`); old != "" {
-				t.Errorf("not patched: %s", old)
-			}
-			w.unchanged(t)
+			w.expectPatchedBalancer(t, host)
 		}},
 		{"the rebooted host takes over after a power failure", func(t *testing.T) {
 			ended := w.poll(t, "power failure", vip, "/livez")

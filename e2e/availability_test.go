@@ -259,6 +259,12 @@ func TestAvailabilityLocal(t *testing.T) {
 		r := w.apply(t)
 		t.Logf("%d changes in %s", len(changed(r.stdout)), r.elapsed.Round(100*time.Millisecond))
 		done().lossless(t)
+	}}, {"HAProxy is patched on a control-plane node", func(t *testing.T) {
+		w.ssh(t, "wudang", offerBalancer)
+		done := node(t)
+		t.Log(w.mustRun(t, "reboot", w.inventory, "-yes", "-upgrade-packages", "-if-required", "-limit", "wudang"))
+		done().lossless(t)
+		w.expectPatchedBalancer(t, "wudang")
 	}}}
 	for _, host := range masters {
 		story = append(story, chapter{"power of " + host, func(t *testing.T) {

@@ -21,7 +21,11 @@ func copyOf(names resource.Block) resource.File {
 // that other programs remove. cloud-init rewrites /etc/hosts at each boot, systemd-networkd removes
 // foreign routes, and a firewall reload flushes all rules.
 func (c *Compiler) repair(h inventory.Host) {
-	script := c.script(h.Name, layout.RepairScript, nil)
+	var rules []resource.FirewallRule
+	if OnVirtualAddress(c.Inventory, h) {
+		rules = redirects(c.Inventory.LoadBalancer)
+	}
+	script := c.script(h.Name, layout.RepairScript, map[string]any{"Redirects": rules})
 	inputs := []resource.Input{c.unitFile(h.Name, layout.RepairService, nil), c.unitFile(h.Name, layout.RepairTimer, nil)}
 	c.Add(h.Name, resource.Unit{Name: layout.RepairTimer, Inputs: inputs}, model.InputSteps(h.Name, inputs), model.IDOf(h.Name, script), model.IDOf(h.Name, c.names))
 }

@@ -75,8 +75,8 @@ func (c *Compiler) virtualAddress(h inventory.Host, b BalancerKind) {
 		c.virtualAddressRollout(h), model.InputSteps(h.Name, inputs), model.IDOf(h.Name, resource.Unit{Name: b.Unit}), redirected)
 }
 
-// redirects returns the rules that send the virtual IP's port 6443 to the load balancer. If they are
-// lost, the host's own API server answers instead. keepalived's script adds them at each boot.
+// redirects returns the rules that send the virtual IP's port 6443 to the load balancer. keepalived's
+// script adds them at each boot, and the repair timer after a firewall has flushed them.
 func redirects(lb *inventory.LoadBalancer) (rules []resource.FirewallRule) {
 	if !lb.Redirected {
 		return nil

@@ -19,7 +19,7 @@ type repairedHost struct {
 	dir string
 }
 
-func newRepairedHost(t *testing.T) repairedHost {
+func newRepairedHost(t *testing.T, redirects ...resource.FirewallRule) repairedHost {
 	t.Helper()
 	h := repairedHost{newNamespace(t), t.TempDir()}
 	fake, err := filepath.Abs("../../confirm/testdata/iptables")
@@ -43,7 +43,7 @@ ip neighbour add 10.244.3.0 lladdr 0a:58:0a:f4:03:00 dev flannel.1 nud permanent
 		"etc/kinstall/hosts":                   "# BEGIN kinstall hosts\n10.88.0.11 shaolin\n10.88.0.12 wudang\n# END kinstall hosts\n",
 		"etc/kinstall/routes":                  string(set.Render("etc/kinstall/routes", map[string]any{"Routes": routes.Routes})),
 		"usr/local/lib/kinstall/network.sh":    h.moved(string(network)),
-		"usr/local/lib/kinstall/repair.sh":     h.moved(string(set.Render("usr/local/lib/kinstall/repair.sh", nil))),
+		"usr/local/lib/kinstall/repair.sh":     h.moved(string(set.Render("usr/local/lib/kinstall/repair.sh", map[string]any{"Redirects": redirects}))),
 		"etc/sysctl.d/99-kinstall.conf":        "# Written by kinstall.\nnet.ipv4.ip_forward = 1\nnet.ipv4.ip_local_port_range = 20000 60000\n",
 		"run/kinstall.lock":                    "",
 		"var/lib/kinstall/revert/session-1/id": "",
@@ -160,6 +160,17 @@ func TestRepairRestoresMissingSettings(t *testing.T) {
 	out, err := exec.Command("sh", "-c", "cd "+h.dir+"; export HOST="+h.dir+" PATH="+h.dir+"/usr/local/lib/kinstall:$PATH; ip netns exec "+h.name+" usr/local/lib/kinstall/repair.sh 2>&1").Output()
 	if err == nil || !strings.Contains(string(out), "is missing") || h.read("etc/hosts") != half {
 		t.Errorf("half a block: %v, %s%s", err, out, h.read("etc/hosts"))
+	}
+}
+
+func TestRepairRestoresRedirect(t *testing.T) {
+	h := newRepairedHost(t, resource.FirewallRule{Table: "nat", Chain: "OUTPUT", Rule: []string{"-d", "10.88.0.40", "-j", "DNAT"}})
+	h.write("iptables", h.read("iptables")+"nat OUTPUT\n")
+	if said := h.repair(); !strings.Contains(said, "set again: the rule nat/OUTPUT -d 10.88.0.40 -j DNAT\n") {
+		t.Errorf("the first run says %q", said)
+	}
+	if said := h.repair(); said != "" {
+		t.Errorf("the second run says %q", said)
 	}
 }
 

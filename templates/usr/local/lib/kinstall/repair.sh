@@ -58,5 +58,11 @@ network=/usr/local/lib/kinstall/network.sh
 	parameters
 	names || failed=1
 	if [ -x "$network" ]; then "$network" || failed=1; fi
+{{- range .Redirects}}
+	set --{{range .Rule}} {{sh .}}{{end}}
+	if ! {{.Program}} -w -t nat -C {{sh .Chain}} "$@" 2>/dev/null; then
+		{{.Program}} -w -t nat -I {{sh .Chain}} 1 "$@" && echo "set again: the rule nat/"{{sh .Chain}} "$*" || failed=1
+	fi
+{{- end}}
 } 8>&-
 exit $failed
