@@ -61,8 +61,11 @@ func TestUpgrade(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	buildPrevious(t)
+	defaults := components.PreviousDefaults()
+	buildVersions(t, defaults)
 	w := newWorld(t, "e2e-upgrade", kubernetes("upgrade")...)
+	w.edit(t, components.Previous().Etcd, defaults.Etcd)
+	w.edit(t, components.Default().Containerd, defaults.Containerd)
 	before, after := "v"+components.PreviousKubernetes, "v"+components.Default().Kubernetes
 	workers := []string{"huashan", "kunlun"}
 	all := slices.Concat(masters, workers)
@@ -162,7 +165,7 @@ func TestUpgrade(t *testing.T) {
 		}},
 		{"upgraded again, with etcd", func(t *testing.T) {
 			w.edit(t, previous, current)
-			w.edit(t, fmt.Sprintf("%q", components.Previous().Etcd), fmt.Sprintf("%q", components.Default().Etcd))
+			w.edit(t, fmt.Sprintf("%q", defaults.Etcd), fmt.Sprintf("%q", components.Default().Etcd))
 			change(t, after)
 		}},
 	})

@@ -47,6 +47,13 @@ func Previous() Versions {
 	return v
 }
 
+// PreviousDefaults returns the versions that a new cluster with the previous Kubernetes version gets.
+func PreviousDefaults() Versions {
+	v := Default()
+	v.Kubernetes, v.Etcd, v.Containerd = PreviousKubernetes, "3.6.18", "2.4.3"
+	return v
+}
+
 // validate returns an error for the first version that is not a release version. Versions are used
 // in paths and module queries, so "latest" and "../x" must be rejected.
 func (v Versions) validate() error {
