@@ -94,7 +94,11 @@ func (all verdicts) add(g *group, v verdict) {
 // addBroken names the workloads that the run ignores, because they are down before it.
 func (all verdicts) addBroken(groups map[string]*group) {
 	for _, g := range groups {
-		if p := g.pods[0]; g.isBroken() && p.Role == fact.Replica || g.isFailing() && p.Role == fact.NodeOnly { // a static pod's readiness lags
+		p := g.pods[0]
+		if p.Role == fact.NodeOnly && strings.HasPrefix(g.name, "Pod ") { // a static pod's status lags, and counts kinstall's own restarts
+			continue
+		}
+		if g.isBroken() && p.Role == fact.Replica || g.isFailing() && p.Role == fact.NodeOnly {
 			state := "is not ready"
 			if g.isFailing() {
 				state = "is failing"

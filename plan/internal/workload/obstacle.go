@@ -43,7 +43,7 @@ var obstacleClauses = map[obstacleKind]string{
 	oldKubelet:      "a kubelet older than 1.35 reports its pods as not ready when it starts",
 	namesNode:       "it sets nodeName",
 	localVolume:     "a pod is on a local volume",
-	earlierPodFails: "its StatefulSet recreates no pod while an earlier one is not ready",
+	earlierPodFails: "its StatefulSet recreates no working pod while another one is not ready",
 	noOtherNode:     "no other node is in service",
 	nodeAffinity:    "no other node matches its node selector or affinity",
 	taints:          "it does not tolerate the taints of the other nodes",

@@ -132,12 +132,16 @@ func (p Protection) Unannounced(now fact.Placement, node string, batch []string,
 	}
 	effects, _ := Forecast(now, [][]Maintenance{{m}}, Options{Accepted: p.accepted})
 	effects = slices.DeleteFunc(effects, func(e Effect) bool { return !e.Outage && e.Code != CodeStaysUp })
-	// Only the workload's verdict is final, because a new pod is no endpoint until it has an address.
+	// A new pod is no endpoint until it has an address, so a Service is down only if all its workloads are.
 	down := map[string]bool{}
 	for _, e := range effects {
 		down[e.Subject()] = true
 	}
-	return Distinct(slices.DeleteFunc(effects, func(e Effect) bool { return !down[e.Workload] || p.MayStop(e.Subject()) }))
+	return Distinct(slices.DeleteFunc(effects, func(e Effect) bool {
+		g := p.groups[e.Subject()]
+		mayRecover := g != nil && slices.ContainsFunc(g.pods, func(one *pod) bool { return one.Ready && !down[one.Workload] })
+		return !down[e.Workload] || mayRecover || p.MayStop(e.Subject())
+	}))
 }
 
 // Accepts reports whether the user accepts the outage of a subject, or all its pods end by themselves.

@@ -82,9 +82,10 @@ func TestForecast(t *testing.T) {
 		{name: "already down", pods: replicas("w", unready, "a"), want: "w is not ready before the run, and is not protected"},
 		{name: "all replicas are starting", pods: replicas("w", unready, "a", "b")},
 		{name: "a crash loop", pods: replicas("w", crashing, "a", "b"), want: "w is failing before the run, and is not protected"},
+		{name: "a static pod has restarted", pods: replicas("Pod kube-system/kube-scheduler-a", func(p *fact.PlacedPod) { daemon(p); crashing(p) }, "a")},
 		{name: "the other replica crashes", pods: append(replicas("w", nil, "a"), replicas("w", crashing, "b")...), want: "! w is down while it moves from a to another node: 1 of 2 replicas ready"},
 		{name: "an earlier pod of a StatefulSet fails", pods: append(replicas("w", crashing, "b"), replicas("w", func(p *fact.PlacedPod) { p.NotRecreated = true }, "a", "b")...),
-			want: "w has only 1 of 3 replicas while a reboots: its StatefulSet recreates no pod while an earlier one is not ready"},
+			want: "w has only 1 of 3 replicas while a reboots: its StatefulSet recreates no working pod while another one is not ready"},
 		{name: "the later pods exceed their budget", pods: append(replicas("w", crashing, "b"), replicas("w", func(p *fact.PlacedPod) { p.NotRecreated, p.Budget = true, budget }, "a", "a", "b")...),
 			want: "w blocks the drain of a: 2 pods have no other node, and the disruption budget w allows 1\ndrain-budget"},
 		{name: "only the first node's pods move twice", pods: append(replicas("v", nil, "a"), replicas("w", nil, "b")...), batches: reboots([][]string{{"a"}, {"b"}}, true),
@@ -245,6 +246,16 @@ func TestUnannouncedNamesANewService(t *testing.T) {
 		Pods: replicas("w", func(p *fact.PlacedPod) { p.Services = []*fact.Service{{Name: "s"}} }, "a")}
 	announced := Protection{effects: map[string]Effect{"w": {Outage: true}}}
 	if got := announced.Unannounced(p, "a", nil, true); len(got) != 1 || got[0].Service != "s" {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestUnannouncedWaitsForAnotherWorkloadOfAService(t *testing.T) {
+	shared := &fact.Service{Name: "s"}
+	p := fact.Placement{Nodes: []fact.PlacementNode{newNode("a", ""), newNode("b", "")}, Pods: behind(shared, replicas("green", nil, "a"), replicas("blue", nil, "a"))}
+	planned := Protection{groups: newCluster(p).groups, effects: map[string]Effect{"green": {Code: CodeStaysUp}, "blue": {Code: CodeStaysUp}}}
+	p.Pods[1] = replicas("blue", func(p *fact.PlacedPod) { p.Ready = false }, "b")[0] // it was evicted, and has no address yet
+	if got := planned.Unannounced(p, "a", nil, true); len(got) > 0 {
 		t.Errorf("got %+v", got)
 	}
 }
