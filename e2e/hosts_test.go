@@ -219,7 +219,9 @@ func maintenance(t *testing.T, s *hostsStory) {
 func forbiddenDrain(t *testing.T, s *hostsStory) {
 	s.spread(t)
 	before := s.pods(t)
-	s.mustKubectl(t, "patch", "pdb", "web", "--type=merge", "-p", `{"spec":{"minAvailable":4}}`)
+	// An owner may relax its budget, so the drain waits.
+	owner := `{"apiVersion":"apps/v1","kind":"Deployment","name":"web","uid":"` + s.mustKubectl(t, "get", "deployment", "web", "-o", "jsonpath={.metadata.uid}") + `"}`
+	s.mustKubectl(t, "patch", "pdb", "web", "--type=merge", "-p", `{"metadata":{"ownerReferences":[`+owner+`]},"spec":{"minAvailable":4}}`)
 	eventually(t, 20*time.Second, "the budget allows nothing", func() string {
 		if got := s.mustKubectl(t, "get", "pdb", "web", "-o", "jsonpath={.status.disruptionsAllowed} {.status.desiredHealthy}"); got != "0 4" {
 			return "allowed and needed: " + got

@@ -63,8 +63,9 @@ func TestAvailabilityHints(t *testing.T) {
 		near := "affinity: {podAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: cache}}}]}}"
 		onHuashan(t, webServers("Deployment", "cache", "cache", "", pinnedTo("huashan"))+webServers("Deployment", "near", "near", "replicas: 2", near)+
 			"---\n{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: cache}, spec: {minAvailable: 1, selector: {matchLabels: {app: cache}}}}", func() {
-			said := says(t, 1, reboot, "the disruption budget cache forbids evicting", "relax the budget", `pod default/near-\S+ has no node: .*affinity`)
+			says(t, 1, reboot, "was not drained: the disruption budget cache forbids evicting", "relax the budget")
 			w.mustKubectl(t, "patch", "pdb", "cache", "-p", `{"spec": {"minAvailable": 0}}`)
+			said := says(t, 1, reboot, `pod default/near-\S+ has no node: .*affinity`)
 			says(t, 0, reboot+hint(said), `Service default/near had no ready endpoint for \S+ s \(announced\)`)
 		})
 	})

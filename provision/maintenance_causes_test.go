@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/provision/cluster"
 	"github.com/kinstall/kinstall/provision/internal/drain"
 	"github.com/kinstall/kinstall/provision/internal/endpoints"
@@ -172,6 +173,59 @@ func orderedPodStays(t *testing.T, w *addonWorld) {
 	defer cancel()
 	failsWith(t, client.DrainGuarded(ctx, "c", cluster.Guard{Stay: stay}, func(string) { cancel() }), "queue-10: ") // that pod has used up the budget
 	w.expect(t, "", "get pod queue-10 -o jsonpath={.metadata.deletionTimestamp}")
+}
+
+func stuckRolloutStays(t *testing.T, w *addonWorld) {
+	w.statefulSets(t, "stuck")
+	w.readyPod(t, "stuck-1", "StatefulSet stuck", "b", "")
+	w.setStatus(t, "pod/stuck-1", `{"conditions":null,"containerStatuses":[{"name":"c","state":{"waiting":{"reason":"ImagePullBackOff"}}}]}`)
+	_, client := w.session(t, "")
+	for updated, want := range map[int]bool{1: true, 2: false} {
+		w.setStatus(t, "statefulset/stuck", fmt.Sprintf(`{"replicas":2,"updatedReplicas":%d,"updateRevision":"new"}`, updated))
+		if pods := survey.Placement(t.Context(), client).Pods; pods[0].NotRecreated != want || pods[1].NotRecreated {
+			t.Errorf("with %d updated replicas: %+v", updated, pods)
+		}
+	}
+}
+
+func hopelessBudget(t *testing.T, w *addonWorld) {
+	w.statefulSets(t, "guarded", "bystander")
+	w.setStatus(t, "pod/guarded-0", `{"phase":"Running"}`)
+	w.createObjects(t, "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: guarded}, spec: {selector: {matchLabels: {app: guarded}}, minAvailable: 1}}")
+	w.setStatus(t, "-f objects.yaml", `{"observedGeneration":1,"expectedPods":1,"currentHealthy":1,"desiredHealthy":1}`)
+	s, client := w.session(t, "")
+	s.Delta.Workloads = []plan.WorkloadEffect{{Workload: "StatefulSet default/guarded", Outage: true}, {Service: "default/guarded", Outage: true},
+		{Workload: "StatefulSet default/bystander", Outage: true}, {Service: "default/bystander", Outage: true}}
+	query := fact.Query{Kind: fact.KindNode, Name: "a", Pods: true}
+	s.Delta.Observed.Cluster.Put(query.Key(), must[fact.Node](t)(must[fact.Set](t)(client.Observe(t.Context(), []fact.Query{query})).Node("a")))
+	run := func() error {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		return drain.Cluster{Session: s}.Drain(ctx, "a", func(string) { cancel() })
+	}
+	failsWith(t, run(), "node a was not drained: the disruption budget guarded forbids evicting default/guarded-0")
+	w.expect(t, "", "get pods -o jsonpath={.items[*].metadata.deletionTimestamp}")
+	w.setStatus(t, "pdb/guarded", `{"expectedPods":2}`) // a new replica is starting
+	failsWith(t, run(), "it waited for default/guarded-0")
+}
+
+func flappingService(t *testing.T, w *addonWorld) {
+	w.statefulSets(t, "flapping", "marker")
+	s, _ := w.session(t, "")
+	log := make(chan string, 20)
+	s.Fleet.Options.Log = func(line string) { log <- line }
+	if err := s.WatchServices(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	defer s.Services.Stop()
+	for range 2 {
+		w.serve(t, "flapping")
+		w.serve(t, "flapping", "flapping-0")
+	}
+	w.serve(t, "marker")
+	for _, want := range []string{"flapping has no ready endpoint", "flapping is back", "marker has no ready endpoint"} {
+		failsWith(t, errors.New(<-log), want)
+	}
 }
 
 func ingressIsFound(t *testing.T, w *addonWorld) {

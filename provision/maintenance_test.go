@@ -48,6 +48,9 @@ func TestMaintenanceWithAPIServer(t *testing.T) {
 		{"a run does not answer for a deleted namespace", deletedNamespace},
 		{"only a broken pod stays if its budget forbids the eviction", brokenPodStays},
 		{"a pod stays if its StatefulSet would not recreate it", orderedPodStays},
+		{"a pod stays if it would get the revision of a stuck rollout", stuckRolloutStays},
+		{"a budget that allows nothing stops the drain before its first eviction", hopelessBudget},
+		{"a flapping Service is logged once while the run leaves its nodes alone", flappingService},
 		{"the survey finds an ingress controller", ingressIsFound},
 		{"the recipes fit the real CRDs", recipesOfChecks},
 	} {

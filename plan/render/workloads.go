@@ -66,7 +66,7 @@ func (doc *Document) workloadLines(verbose bool) (outages, others []string) {
 		case verbose || e.Shared == "" || len(alike) < worthFolding:
 			outages = append(outages, e.Summary)
 		case alike[0] == e.Subject():
-			outages = append(outages, fmt.Sprintf("%d are %s: %s", len(alike), e.Shared, strings.Join(alike, ", ")))
+			outages = append(outages, fmt.Sprintf("%d applications are %s: %s", len(alike), e.Shared, strings.Join(alike, ", ")))
 		}
 	}
 	if more := len(others) - shownWorkloads; more > 0 && !verbose {

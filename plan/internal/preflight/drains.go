@@ -67,9 +67,9 @@ func BudgetRisks(inv *inventory.Inventory, node string, pods []fact.NodePod, ret
 		risk, limit := model.Problem{Code: "drain-budget", Host: node, Hint: "see docs/guides/maintenance.md"}, inv.Rollout.DrainTimeout
 		switch pod.Refusal { // a text plan omits the hints of warnings, so the summary has the remedy
 		case fact.BudgetTooStrict:
-			risk.Summary = fmt.Sprintf("the disruption budget %s forbids evicting %s: the drain stops the run after %s; add a replica or relax the budget", pod.Budget, pod, limit)
+			risk.Summary = fmt.Sprintf("the disruption budget %s forbids evicting %s: the run stops at this node; add a replica or relax the budget", pod.Budget, pod)
 		case fact.BudgetsOverlap:
-			risk.Summary = fmt.Sprintf("several disruption budgets (%s) select %s, so it can't be evicted: the drain stops the run after %s; delete all but one", pod.Budget, pod, limit)
+			risk.Summary = fmt.Sprintf("several disruption budgets (%s) select %s, so it can't be evicted: the run stops at this node; delete all but one", pod.Budget, pod)
 		case fact.BudgetUsedUp:
 			risk.Summary = fmt.Sprintf("the disruption budget %s may block the eviction of %s: the drain waits up to %s for its pods to become ready", pod.Budget, pod, limit)
 		case fact.BudgetManaged:

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/internal/step"
 )
@@ -110,8 +111,11 @@ func (e Cluster) WaitAfterChange(ctx context.Context, r plan.Rollout, before Pro
 				return fmt.Errorf("waiting until %s: %w", c.Text, err)
 			}
 		}
-		for _, s := range statuses {
-			if s.age < minUptime || s.trouble != "" { // the process may have just crashed
+		for _, p := range sortedProcesses(statuses) {
+			switch s := statuses[p]; {
+			case s.trouble != "":
+				return fmt.Errorf("%s is %s; checking that it stays up, %s left", p.Name(), s.trouble, max(0, fact.Settling-s.age).Round(time.Second))
+			case s.age < minUptime: // the process may have just crashed
 				return errCheckingUptime
 			}
 		}

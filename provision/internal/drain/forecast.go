@@ -65,7 +65,7 @@ func (f *forecast) check(ctx context.Context, c *cluster.Client, holding []strin
 		return nil
 	}
 	return &Error{fmt.Errorf("stopped before an outage that the plan did not announce:\n%s%s", strings.Join(summaries, ";\n"), unreadyPods(ctx, f.Session, subjects)),
-		"to avoid the outage, add a replica that can run on another node. If you run the same command again, its plan announces the outage, and it stops the pod. " + acceptHint(subjects)}
+		"to avoid the outage, add a replica that can run on another node. If you run the same command again, its plan announces the outage, and it stops the pod unless a budget forbids that. " + acceptHint(subjects)}
 }
 
 // keep is like plan.Protection.Keep, but allows for a workload that was scaled down since the plan.

@@ -57,6 +57,9 @@ func (e Cluster) Drain(ctx context.Context, node string, report func(string)) er
 	}
 	again := &forecast{Session: e.Session, node: node, drain: true}
 	guard := again.staying()
+	if err := checkBudgets(ctx, e.Session, client, node, guard); err != nil {
+		return err
+	}
 	guard.Keep, guard.Last = again.keep, e.Protection().ExtendsAPI
 	guard.Check = func(ctx context.Context, kept []string) error { return again.check(ctx, client, kept) }
 	guard.Services = func(ctx context.Context, namespace string) (map[string][]string, error) {

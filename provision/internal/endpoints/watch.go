@@ -208,15 +208,19 @@ func (w *Watcher) measure(ctx context.Context, name string, all map[string][]End
 	if w.limits.MayStop(Subject(name)) {
 		suffix = AsAnnounced
 	}
+	log := w.log
+	if s.down > 0 && len(s.guards) == 0 { // it flaps by itself; the report still has all its outages
+		log = func(string) {}
+	}
 	switch {
 	case begins:
 		s.since = time.Now()
 		for node := range s.guards {
 			s.guards[node] = true
 		}
-		w.log("! " + Subject(name) + " has no ready endpoint" + cmp.Or(suffix, "; the plan did not announce this"))
+		log("! " + Subject(name) + " has no ready endpoint" + cmp.Or(suffix, "; the plan did not announce this"))
 	case up && !s.since.IsZero():
-		w.log(fmt.Sprintf("! %s is back after %.1f s%s", Subject(name), time.Since(s.since).Seconds(), suffix))
+		log(fmt.Sprintf("! %s is back after %.1f s%s", Subject(name), time.Since(s.since).Seconds(), suffix))
 		s.endOutage()
 	}
 }

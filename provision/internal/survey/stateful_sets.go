@@ -19,13 +19,15 @@ func markNotRecreated(ctx context.Context, c *cluster.Client, pods []fact.Placed
 			firstFailing[p.Workload] = ordinalOf(p)
 		}
 	}
-	ordered := map[string]bool{}
+	ordered, updating := map[string]bool{}, map[string]bool{}
 	err := each(ctx, c, "apps/v1", "StatefulSet", func(s *appsv1.StatefulSet) {
-		ordered[cluster.Workload{Kind: "StatefulSet", Namespace: s.Namespace, Name: s.Name}.String()] = s.Spec.PodManagementPolicy != appsv1.ParallelPodManagement
+		name := cluster.Workload{Kind: "StatefulSet", Namespace: s.Namespace, Name: s.Name}.String()
+		ordered[name] = s.Spec.PodManagementPolicy != appsv1.ParallelPodManagement
+		updating[name] = 0 < s.Status.UpdatedReplicas && s.Status.UpdatedReplicas < s.Status.Replicas
 	})
 	for i, p := range pods {
 		first, found := firstFailing[p.Workload]
-		pods[i].NotRecreated = found && ordered[p.Workload] && first < ordinalOf(p)
+		pods[i].NotRecreated = found && (ordered[p.Workload] && first < ordinalOf(p) || updating[p.Workload] && p.Ready)
 	}
 	return err
 }
