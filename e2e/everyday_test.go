@@ -101,6 +101,7 @@ until grep -q 's] .* etcd-restore ' log; do kill -0 $! || { cat log; exit 1; }; 
 		const colleague = "export XDG_CACHE_HOME=$PWD/other-cache; "
 		refusal := w.shell(t, colleague+"! kinstall apply -yes -lock-timeout 1m "+inventory)
 		etcdSays(t, refusal.stdout, "restore-unfinished")
+		etcdSays(t, w.shell(t, colleague+"! kinstall reboot -yes "+inventory).stdout, "restore-unfinished")
 		resumed := w.shell(t, colleague+etcdCommand(t, w.hintOf(t, "restore-unfinished"), "kinstall restore")+" -yes")
 		t.Log(resumed)
 		etcdSays(t, resumed.stdout, "kinstall:admin:ben", "Helm release default/shop", "Secret default/notes")
@@ -207,7 +208,7 @@ func TestAvailabilityUntidy(t *testing.T) {
 	w.mustKubectl(t, "create", "configmap", "db", "--from-literal=BROKEN=db-0")
 	w.mustKubectl(t, "delete", "--wait=false", "pod", "db-0")
 	eventually(t, 2*time.Minute, "the crash loops", func() string {
-		if r := w.mustRun(t, "reboot", "-dry-run", w.inventory); !strings.Contains(oneLine(r.stdout), "it stays on the node") || !strings.Contains(oneLine(r.stdout), "recreates no pod") {
+		if r := w.mustRun(t, "reboot", "-dry-run", w.inventory); !strings.Contains(oneLine(r.stdout), "it stays on the node") || !strings.Contains(oneLine(r.stdout), "recreates no working pod") {
 			return r.String()
 		}
 		return ""

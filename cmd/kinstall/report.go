@@ -59,6 +59,8 @@ func reportTitle(command string) string {
 		return "Reset"
 	case "reboot":
 		return "Reboot"
+	case "restore":
+		return "Restore"
 	}
 	return "Apply"
 }

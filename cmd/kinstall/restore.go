@@ -166,7 +166,16 @@ func (a *app) restore(c *cli.Context) error {
 		a.resumeCommand = "kinstall apply " + r.File
 		fmt.Fprintln(a.Err, "The data is restored; do not repeat the restore. An add-on whose steps did not finish still has the backup's objects and access rules.")
 	}
-	return a.reportResult(c, r.File, nil, s.Delta, report, err)
+	unfinished := err != nil && report != nil && slices.ContainsFunc(report.Results, replacesData) && !slices.ContainsFunc(report.Results, endsRestore)
+	err = a.reportResult(c, r.File, nil, s.Delta, report, err)
+	if unfinished {
+		fmt.Fprintf(a.Err, "Until the restore has finished, administrators and tokens that were removed since the backup may have access.\nTo return to the previous data instead, run: kinstall restore %s -undo\n", r.File)
+	}
+	return err
+}
+
+func replacesData(r provision.Result) bool {
+	return r.Item.Step.ID().Kind() == resource.KindEtcdRestore && r.Kind != provision.Skipped
 }
 
 func endsRestore(r provision.Result) bool {

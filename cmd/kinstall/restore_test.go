@@ -182,3 +182,18 @@ func TestRestoreContinuesWithApply(t *testing.T) {
 		t.Errorf("it does not say how to continue: %s", said)
 	}
 }
+
+func TestRestoreSaysThatItIsUnfinished(t *testing.T) {
+	th := backedUpLab(t)
+	for kind, want := range map[provision.EventKind]bool{provision.Finished: true, provision.Failed: true, provision.Skipped: false} {
+		th.fleet.apply = func(context.Context, *plan.Delta, func(provision.Event)) (*provision.Report, error) {
+			member := plan.Item{Step: &plan.Step{Host: "shaolin", Resource: resource.EtcdRestore{}}, Change: &resource.Change{Action: resource.Replace}}
+			return &provision.Report{Interrupted: true, Results: []provision.Result{{Kind: kind, Item: member, Err: provision.ErrInterrupted}}}, provision.ErrInterrupted
+		}
+		th.err.Reset()
+		th.run("restore", "-yes", "lab.hcl", "lab.backup")
+		if said := th.err.String(); strings.Contains(said, "removed since the backup") != want || !strings.Contains(said, "Restore interrupted") {
+			t.Errorf("%v: %s", kind, said)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/kinstall/kinstall/internal/english"
 	"github.com/kinstall/kinstall/plan/fact"
 	"github.com/kinstall/kinstall/plan/internal/apply"
+	"github.com/kinstall/kinstall/plan/internal/etcd"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/preflight"
 	"github.com/kinstall/kinstall/plan/internal/workload"
@@ -137,7 +138,7 @@ type run struct {
 // Diff returns one item for each host to reboot.
 func (r Planner) Diff(v model.View) *apply.Delta {
 	d := &run{&apply.Delta{View: model.View{Plan: v.Plan, Observed: v.Observed, Unreachable: v.Unreachable}}, r.Options}
-	d.Problems = d.TooFew()
+	d.Problems = slices.Concat(d.TooFew(), etcd.NeedsRestore(v))
 	hosts, began := d.skipRebooted(d.candidates())
 	d.addReboots(d.batches(hosts), began)
 	begun := slices.ContainsFunc(hosts, func(h candidate) bool { return h.rank < rankWorker })

@@ -200,6 +200,9 @@ func TestRebootWarningsAndProblems(t *testing.T) {
 		{installed: ha, planned: ha, edit: func(o plan.Observed) {
 			o.Cluster.Put(fact.Key{Kind: fact.KindPlacement}, fact.Placement{Err: "timeout"})
 		}, want: "problem: (cluster) can't check the effect on workloads: timeout"},
+		{installed: ha, planned: ha, limit: []string{"worker-0"}, edit: func(o plan.Observed) {
+			o.Facts("master-0").Put(fact.Key{Kind: fact.KindFile, Name: fact.RestorePath}, fact.File{Exists: true, Type: "file", HasContent: true, Content: []byte(`{"by":"anna","required":true}`)})
+		}, want: "problem: (cluster) a restore by anna has not finished"},
 		{installed: ha, planned: ha, down: "master-2", want: "problem: master-0 can't be rebooted while master-2 is unreachable"},
 	} {
 		w := plantest.Living(t, plantest.LoadDraft(t, c.installed))
