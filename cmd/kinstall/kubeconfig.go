@@ -16,6 +16,7 @@ import (
 	"github.com/kinstall/kinstall/cmd/kinstall/internal/kubeconfig"
 	"github.com/kinstall/kinstall/plan"
 	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/render"
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/localfile"
 )
@@ -101,11 +102,14 @@ func (a *app) kubeconfig(c *cli.Context) error {
 		return err
 	}
 	if c.Bool("merge") {
-		context, err := kubeconfig.Merge(config, path, c.Bool("force"))
+		merged, err := kubeconfig.Merge(config, path, c.Bool("force"))
 		if err != nil {
 			return err
 		}
-		return a.print("Merged. The context is " + context + "; select it with kubectl's --context, or `kubectl config use-context`.\n")
+		for _, entry := range merged.Replaced {
+			a.printNotice("Replaced the " + render.Clean(entry) + ".")
+		}
+		return a.print("Merged. The context is " + merged.Context + "; select it with kubectl's --context, or `kubectl config use-context`.\n")
 	}
 	if path == "" {
 		_, err := a.Out.Write(config)

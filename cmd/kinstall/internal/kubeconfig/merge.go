@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -19,24 +21,41 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 )
 
-// Merge adds the entries of a kubeconfig to the files that kubectl reads, or to the given file, and
-// returns the name of the new context. Unless force is true, it replaces only entries of the same cluster.
-func Merge(config []byte, file string, force bool) (context string, err error) {
+var configKind = regexp.MustCompile(`kind\W+Config\b`)
+
+// Merged is the result of a merge.
+type Merged struct {
+	Context  string
+	Replaced []string // describes the entries of other clusters or logins that were replaced
+}
+
+// Merge adds the entries of a kubeconfig to the files that kubectl reads, or to the given file. Unless
+// force is true, it replaces only entries of the same cluster.
+func Merge(config []byte, file string, force bool) (m Merged, err error) {
 	added, err := clientcmd.Load(config)
 	if err != nil {
-		return "", err
+		return m, err
 	}
 	files := clientcmd.NewDefaultPathOptions()
 	files.LoadingRules.ExplicitPath = file
 	if file+os.Getenv(files.EnvVar) == "" && !filepath.IsAbs(files.GlobalFile) {
-		return "", exit.Usage("set HOME or KUBECONFIG, or name the file with -out", "nothing was merged: the home directory is unknown")
+		return m, exit.Usage("set HOME or KUBECONFIG, or name the file with -out", "nothing was merged: the home directory is unknown")
 	}
 	all, err := files.GetStartingConfig()
 	if err != nil {
-		return "", exit.Usage("repair the file, or name another one with -out", "nothing was merged: %v", err)
+		return m, exit.Usage("repair the file, or name another one with -out", "nothing was merged: %v", err)
 	}
-	if taken := conflicts(all, added); len(taken) > 0 && !force {
-		return "", exit.Usage("rename these entries. To replace them, as after a rotation of the CA, add -force", "nothing was merged: your kubeconfig uses these names for another cluster or login: %s", strings.Join(taken, ", "))
+	// client-go reads any YAML object as an empty kubeconfig.
+	if content, _ := os.ReadFile(file); len(bytes.TrimSpace(content)) > 0 && api.IsConfigEmpty(all) && !configKind.Match(content) {
+		return m, exit.Usage("name another file with -out", "nothing was merged: %s is not a kubeconfig", file)
+	}
+	taken := conflicts(all, added)
+	if len(taken) > 0 && !force {
+		return m, exit.Usage("rename these entries. To replace them, as after a rotation of the CA, add -force", "nothing was merged: your kubeconfig uses these names for another cluster or login: %s", strings.Join(taken, ", "))
+	}
+	m.Context = added.CurrentContext
+	for _, entry := range taken {
+		m.Replaced = append(m.Replaced, withContexts(entry, all))
 	}
 	for name, cluster := range added.Clusters {
 		old := cmp.Or(all.Clusters[name], cluster) // keep settings such as proxy-url
@@ -55,11 +74,11 @@ func Merge(config []byte, file string, force bool) (context string, err error) {
 		login.LocationOfOrigin = cmp.Or(all.AuthInfos[name], login).LocationOfOrigin
 		all.AuthInfos[name] = login
 		if err := makePrivate(cmp.Or(login.LocationOfOrigin, files.GetDefaultFilename())); err != nil {
-			return "", err
+			return m, err
 		}
 	}
 	all.CurrentContext = cmp.Or(all.CurrentContext, added.CurrentContext)
-	return added.CurrentContext, write(files, all)
+	return m, write(files, all)
 }
 
 // write keeps copies of the files until it has succeeded, because client-go overwrites them in place.
@@ -122,6 +141,20 @@ func conflicts(all, added *api.Config) (taken []string) {
 	}
 	slices.Sort(taken)
 	return slices.Compact(taken)
+}
+
+// withContexts adds the contexts that use an entry to the entry's name.
+func withContexts(entry string, all *api.Config) string {
+	var users []string
+	for _, name := range slices.Sorted(maps.Keys(all.Contexts)) {
+		if c := all.Contexts[name]; entry == "cluster "+c.Cluster || entry == "user "+c.AuthInfo {
+			users = append(users, name)
+		}
+	}
+	if len(users) == 0 {
+		return entry
+	}
+	return entry + ", used by the context " + strings.Join(users, " and ")
 }
 
 // sharesCA allows for a rotation, during which a bundle has both CAs.

@@ -34,9 +34,9 @@ func TestMerge(t *testing.T) {
 		{"a rotation", config("prod", "p", "p and new", "", "3"), false, "first other o  1, second prod p shop 3"},
 		{"a new cluster", config("test", "t", "t", "", "4"), false, "first other o  1, second prod p shop 3, first test t  4"},
 		{"a namesake", config("prod", "p", "x", "", "5"), false, "another cluster or login: cluster prod"},
-		{"a namesake with -force", config("prod", "x", "x", "", "5"), true, "first other o  1, second prod x shop 5, first test t  4"},
+		{"a namesake with -force", config("prod", "x", "x", "", "5"), true, "first other o  1, second prod x shop 5, first test t  4<nil> [cluster prod, used by the context prod]"},
 	} {
-		_, refused := Merge(c.config, "", c.force)
+		merged, refused := Merge(c.config, "", c.force)
 		all, err := clientcmd.NewDefaultClientConfigLoadingRules().Load()
 		if err != nil || all.CurrentContext != "other" {
 			t.Fatalf("%s: %v, %v", c.name, all, err)
@@ -46,7 +46,7 @@ func TestMerge(t *testing.T) {
 			login := all.AuthInfos[all.Contexts[name].AuthInfo]
 			got = append(got, strings.Join([]string{login.LocationOfOrigin, name, all.Clusters[name].Server, all.Contexts[name].Namespace, string(login.ClientKeyData)}, " "))
 		}
-		if text := fmt.Sprint(strings.Join(got, ", "), refused); !strings.Contains(text, c.want) {
+		if text := fmt.Sprint(strings.Join(got, ", "), refused, merged.Replaced); !strings.Contains(text, c.want) {
 			t.Errorf("%s: got %q, want %q", c.name, text, c.want)
 		}
 	}
@@ -67,5 +67,16 @@ func TestMergeIntoLockedFile(t *testing.T) {
 			t.Errorf("locked: %t; got %v and the copies %v", locked, err, copies)
 		}
 		_ = os.Remove("config.lock")
+	}
+}
+
+func TestMergeRefusesAnotherFile(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("values.yaml", []byte("replicas: 2\n"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	_, err := Merge(pki.KubeconfigWithNodes("prod", "p", nil, "", "", []byte("ca"), nil, nil), "values.yaml", true)
+	if content, _ := os.ReadFile("values.yaml"); !strings.Contains(fmt.Sprint(err), "not a kubeconfig") || string(content) != "replicas: 2\n" {
+		t.Errorf("got %v, and the content %q", err, content)
 	}
 }
