@@ -3,6 +3,7 @@ package pipeline
 import (
 	"context"
 	"maps"
+	"os"
 	"slices"
 
 	"github.com/hashicorp/hcl/v2"
@@ -21,6 +22,9 @@ func prepareStatus(ctx context.Context, inv *inventory.Inventory, lock *inventor
 		return nil, nil, err
 	}
 	var unread []string
+	if _, err := os.Stat(inventory.LockPath(inv.Path)); err != nil { // the hosts' subnets and default versions are unknown
+		unread = append(unread, NameFrom(inv.Dir, inventory.LockPath(inv.Path)))
+	}
 	digests := map[string]string{}
 	for _, r := range plan.Releases(inv) {
 		if lock.Artifacts[r.Location] == "" || !r.Pinned() {

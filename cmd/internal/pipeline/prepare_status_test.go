@@ -47,7 +47,7 @@ addon "c" {
 	if err != nil || diags.HasErrors() {
 		t.Fatal(err, diags.Errs())
 	}
-	want := []string{"admission.yaml", "authentication.yaml", "password", "some variables", "the add-on c", "the add-on m", "the digests of some downloads"}
+	want := []string{"admission.yaml", "authentication.yaml", "i.lock.hcl", "password", "some variables", "the add-on c", "the add-on m", "the digests of some downloads"}
 	if diff := cmp.Diff(want, slices.Sorted(slices.Values(append(l.Unread, p.Unread...)))); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
