@@ -22,7 +22,7 @@ const errorsHead = `
 |---|---|
 `
 
-// errorsTable lists every error of plan and apply that has its own type or a hint, but no code.
+// errorsTable lists the errors without a code that have their own type, or a literal with a hint.
 func errorsTable(t *testing.T) string {
 	var rows []string
 	for _, m := range messages(t, "../plan", "../provision") {
