@@ -175,7 +175,7 @@ func (a *app) restore(c *cli.Context) error {
 }
 
 func replacesData(r provision.Result) bool {
-	return r.Item.Step.ID().Kind() == resource.KindEtcdRestore && r.Kind != provision.Skipped
+	return r.Item.Step.ID().Kind() == resource.KindEtcdRestore && r.Kind == provision.Finished
 }
 
 func endsRestore(r provision.Result) bool {

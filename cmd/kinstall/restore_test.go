@@ -185,7 +185,7 @@ func TestRestoreContinuesWithApply(t *testing.T) {
 
 func TestRestoreSaysThatItIsUnfinished(t *testing.T) {
 	th := backedUpLab(t)
-	for kind, want := range map[provision.EventKind]bool{provision.Finished: true, provision.Failed: true, provision.Skipped: false} {
+	for kind, want := range map[provision.EventKind]bool{provision.Finished: true, provision.Failed: false, provision.Skipped: false} {
 		th.fleet.apply = func(context.Context, *plan.Delta, func(provision.Event)) (*provision.Report, error) {
 			member := plan.Item{Step: &plan.Step{Host: "shaolin", Resource: resource.EtcdRestore{}}, Change: &resource.Change{Action: resource.Replace}}
 			return &provision.Report{Interrupted: true, Results: []provision.Result{{Kind: kind, Item: member, Err: provision.ErrInterrupted}}}, provision.ErrInterrupted
