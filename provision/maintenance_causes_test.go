@@ -178,12 +178,16 @@ func orderedPodStays(t *testing.T, w *addonWorld) {
 func stuckRolloutStays(t *testing.T, w *addonWorld) {
 	w.statefulSets(t, "stuck")
 	w.readyPod(t, "stuck-1", "StatefulSet stuck", "b", "")
-	w.setStatus(t, "pod/stuck-1", `{"conditions":null,"containerStatuses":[{"name":"c","state":{"waiting":{"reason":"ImagePullBackOff"}}}]}`)
+	w.setStatus(t, "pod/stuck-1", readiness("False"))
 	_, client := w.session(t, "")
-	for updated, want := range map[int]bool{1: true, 2: false} {
-		w.setStatus(t, "statefulset/stuck", fmt.Sprintf(`{"replicas":2,"updatedReplicas":%d,"updateRevision":"new"}`, updated))
-		if pods := survey.Placement(t.Context(), client).Pods; pods[0].NotRecreated != want || pods[1].NotRecreated {
-			t.Errorf("with %d updated replicas: %+v", updated, pods)
+	for _, c := range []struct {
+		updated, partition int
+		stays              bool
+	}{{1, 0, true}, {2, 0, false}, {1, 1, false}} {
+		w.kubectl(t, "patch statefulset/stuck -p", fmt.Sprintf(`{"spec":{"updateStrategy":{"rollingUpdate":{"partition":%d}}}}`, c.partition))
+		w.setStatus(t, "statefulset/stuck", fmt.Sprintf(`{"replicas":2,"updatedReplicas":%d,"updateRevision":"new"}`, c.updated))
+		if pods := survey.Placement(t.Context(), client).Pods; pods[0].NotRecreated != c.stays || pods[1].NotRecreated {
+			t.Errorf("%+v: %+v", c, pods)
 		}
 	}
 }

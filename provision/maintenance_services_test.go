@@ -54,6 +54,7 @@ func evictionRules(t *testing.T, w *addonWorld) {
 	}{
 		"spare":     {"Running", "True", 2, 2, 1, 1, "", "", allowed},
 		"strict":    {"Running", "True", 1, 1, 1, 1, "", "", fact.BudgetTooStrict},
+		"job":       {"Running", "True", 1, 1, 1, 1, "", "", fact.BudgetUsedUp},
 		"used-up":   {"Running", "True", 2, 1, 1, 1, "", "", fact.BudgetUsedUp},
 		"unready":   {"Running", "False", 2, 1, 1, 1, "", "", allowed},
 		"disrupted": {"Running", "False", 3, 1, 2, 1, "", "", fact.BudgetUsedUp},
@@ -65,7 +66,11 @@ func evictionRules(t *testing.T, w *addonWorld) {
 	}
 	w.createObjects(t, "{apiVersion: v1, kind: Node, metadata: {name: a}}")
 	for name, c := range cases {
-		w.readyPod(t, name, "StatefulSet "+name, "a", "")
+		owner := "StatefulSet " + name
+		if name == "job" {
+			owner = "Job job"
+		}
+		w.readyPod(t, name, owner, "a", "")
 		w.setStatus(t, "pod/"+name, fmt.Sprintf(`{"phase":%q,%s`, c.phase, readiness(c.ready)[1:]))
 		for i := range c.budgets {
 			w.createObjects(t, fmt.Sprintf("{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: %s-%d, %s}, spec: {selector: {matchLabels: {app: %s}}, %s}}", name, i, c.metadata, name, c.spec))

@@ -70,8 +70,8 @@ type PlacedPod struct {
 	Started  time.Time
 	Requests Amounts // includes one of the resource "pods"
 
-	// NotRecreated is true if another pod of its StatefulSet is failing or has no node, and the StatefulSet
-	// would therefore not recreate this pod, or would give it the failing revision.
+	// NotRecreated is true if another pod of its StatefulSet is not ready, and the StatefulSet would
+	// therefore not recreate this pod, or would give it a revision that may be the cause.
 	NotRecreated bool
 
 	NamesNode    bool // its controller sets nodeName

@@ -50,6 +50,7 @@ func blockingBudget(pod *corev1.Pod, budgets []policyv1.PodDisruptionBudget) (st
 	}
 	status, policy := b.Status, b.Spec.UnhealthyPodEvictionPolicy
 	evictsUnready := policy != nil && *policy == policyv1.AlwaysAllow || status.DesiredHealthy > 0 && status.CurrentHealthy >= status.DesiredHealthy
+	_, role := WorkloadOf(pod)
 	switch name := strings.Join(names, ", "); {
 	case len(names) == 1 && (!IsServing(pod) && evictsUnready || status.DisruptionsAllowed > 0 || status.ObservedGeneration < b.Generation):
 		return "", 0
@@ -57,7 +58,7 @@ func blockingBudget(pod *corev1.Pod, budgets []policyv1.PodDisruptionBudget) (st
 		return name, fact.BudgetManaged
 	case len(names) > 1:
 		return name, fact.BudgetsOverlap
-	case status.ExpectedPods > status.DesiredHealthy:
+	case status.ExpectedPods > status.DesiredHealthy || role == fact.Job: // a Job's pod ends by itself
 		return name, fact.BudgetUsedUp
 	}
 	return b.Name, fact.BudgetTooStrict

@@ -71,7 +71,7 @@ func BudgetRisks(inv *inventory.Inventory, node string, pods []fact.NodePod, ret
 		case fact.BudgetsOverlap:
 			risk.Summary = fmt.Sprintf("several disruption budgets (%s) select %s, so it can't be evicted: the run stops at this node; delete all but one", pod.Budget, pod)
 		case fact.BudgetUsedUp:
-			risk.Summary = fmt.Sprintf("the disruption budget %s may block the eviction of %s: the drain waits up to %s for its pods to become ready", pod.Budget, pod, limit)
+			risk.Summary = fmt.Sprintf("the disruption budget %s may block the eviction of %s: the drain waits up to %s for its pods to become ready or to finish", pod.Budget, pod, limit)
 		case fact.BudgetManaged:
 			risk.Summary = fmt.Sprintf("the disruption budget %s may block the eviction of %s: the drain waits up to %s for its operator to react to the cordon", pod.Budget, pod, limit)
 		}

@@ -113,8 +113,9 @@ func (p Protection) WasReady(subject string) bool {
 }
 
 // Unannounced repeats the forecast for one node of a batch, and returns the outages that the plan lacks.
-// The node's pods are evicted if drain is true, and stop otherwise.
-func (p Protection) Unannounced(now fact.Placement, node string, batch []string, drain bool) []Effect {
+// The node's pods are evicted if drain is true, and stop otherwise. isGone reports whether a workload was
+// deleted or scaled to zero.
+func (p Protection) Unannounced(now fact.Placement, node string, batch []string, drain bool, isGone func(workload string) bool) []Effect {
 	now.Nodes, now.Pods = slices.Clone(now.Nodes), slices.Clone(now.Pods)
 	for i, n := range now.Nodes {
 		if slices.Contains(batch, n.Name) { // it is about to return
@@ -138,9 +139,8 @@ func (p Protection) Unannounced(now fact.Placement, node string, batch []string,
 		down[e.Subject()] = true
 	}
 	return Distinct(slices.DeleteFunc(effects, func(e Effect) bool {
-		g := p.groups[e.Subject()]
-		mayRecover := g != nil && slices.ContainsFunc(g.pods, func(one *pod) bool { return one.Ready && !down[one.Workload] })
-		return !down[e.Workload] || mayRecover || p.MayStop(e.Subject())
+		g, mayReturn := p.groups[e.Subject()], func(one *pod) bool { return one.Ready && !down[one.Workload] && !isGone(one.Workload) }
+		return !down[e.Workload] || p.MayStop(e.Subject()) || g != nil && slices.ContainsFunc(g.pods, mayReturn)
 	}))
 }
 

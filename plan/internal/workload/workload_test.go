@@ -232,11 +232,11 @@ func TestSlowPods(t *testing.T) {
 func TestUnannouncedWaitsForAPodWithoutAnAddress(t *testing.T) {
 	p := fact.Placement{Nodes: []fact.PlacementNode{newNode("a", ""), newNode("b", "")},
 		Pods: replicas("w", func(p *fact.PlacedPod) { p.Services = []*fact.Service{{Name: "s"}} }, "a")}
-	if got := (Protection{}).Unannounced(p, "a", nil, true); len(got) != 1 || got[0].Service != "s" {
+	if got := (Protection{}).Unannounced(p, "a", nil, true, nil); len(got) != 1 || got[0].Service != "s" {
 		t.Errorf("with one pod: %+v", got)
 	}
 	p.Pods = append(p.Pods, replicas("w", func(p *fact.PlacedPod) { p.Ready = false }, "b")...)
-	if got := (Protection{}).Unannounced(p, "a", nil, true); len(got) > 0 {
+	if got := (Protection{}).Unannounced(p, "a", nil, true, nil); len(got) > 0 {
 		t.Errorf("with a starting pod: %+v", got)
 	}
 }
@@ -245,7 +245,7 @@ func TestUnannouncedNamesANewService(t *testing.T) {
 	p := fact.Placement{Nodes: []fact.PlacementNode{newNode("a", ""), newNode("b", "")},
 		Pods: replicas("w", func(p *fact.PlacedPod) { p.Services = []*fact.Service{{Name: "s"}} }, "a")}
 	announced := Protection{effects: map[string]Effect{"w": {Outage: true}}}
-	if got := announced.Unannounced(p, "a", nil, true); len(got) != 1 || got[0].Service != "s" {
+	if got := announced.Unannounced(p, "a", nil, true, nil); len(got) != 1 || got[0].Service != "s" {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -255,7 +255,9 @@ func TestUnannouncedWaitsForAnotherWorkloadOfAService(t *testing.T) {
 	p := fact.Placement{Nodes: []fact.PlacementNode{newNode("a", ""), newNode("b", "")}, Pods: behind(shared, replicas("green", nil, "a"), replicas("blue", nil, "a"))}
 	planned := Protection{groups: newCluster(p).groups, effects: map[string]Effect{"green": {Code: CodeStaysUp}, "blue": {Code: CodeStaysUp}}}
 	p.Pods[1] = replicas("blue", func(p *fact.PlacedPod) { p.Ready = false }, "b")[0] // it was evicted, and has no address yet
-	if got := planned.Unannounced(p, "a", nil, true); len(got) > 0 {
-		t.Errorf("got %+v", got)
+	for _, gone := range []bool{false, true} {
+		if got := planned.Unannounced(p, "a", nil, true, func(string) bool { return gone }); (len(got) > 0) != gone {
+			t.Errorf("blue is gone: %t; got %+v", gone, got)
+		}
 	}
 }

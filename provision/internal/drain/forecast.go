@@ -39,7 +39,7 @@ func (f *forecast) check(ctx context.Context, c *cluster.Client, holding []strin
 	}
 	placement := survey.Placement(ctx, c) // after an error, it has no pods, and the wait continues
 	f.next, f.replicas = time.Now().Add(max(forecastInterval, 4*time.Since(began))), map[string]int{}
-	outages := f.Protection().Unannounced(placement, f.node, f.batch(), f.drain)
+	outages := f.Protection().Unannounced(placement, f.node, f.batch(), f.drain, func(name string) bool { return isGone(ctx, c, name) })
 	var summaries, subjects []string
 	for _, w := range local {
 		holds := func(e plan.WorkloadEffect) bool {
@@ -66,6 +66,14 @@ func (f *forecast) check(ctx context.Context, c *cluster.Client, holding []strin
 	}
 	return &Error{fmt.Errorf("stopped before an outage that the plan did not announce:\n%s%s", strings.Join(summaries, ";\n"), unreadyPods(ctx, f.Session, subjects)),
 		"to avoid the outage, add a replica that can run on another node. If you run the same command again, its plan announces the outage, and it stops the pod unless a budget forbids that. " + acceptHint(subjects)}
+}
+
+// isGone reports whether a Deployment or StatefulSet, such as "Deployment shop/web", wants no pods.
+func isGone(ctx context.Context, c *cluster.Client, name string) bool {
+	w := workload{APIVersion: "apps/v1", Ready: 1}
+	w.Kind, name, _ = strings.Cut(name, " ")
+	w.Namespace, w.Name, _ = strings.Cut(name, "/")
+	return (w.Kind == "Deployment" || w.Kind == "StatefulSet") && w.desired(ctx, c) == 0
 }
 
 // keep is like plan.Protection.Keep, but allows for a workload that was scaled down since the plan.
