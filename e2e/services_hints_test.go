@@ -72,10 +72,12 @@ func TestAvailabilityHints(t *testing.T) {
 	t.Run("a webhook's deadlock, a bare pod, a Job and two budgets", func(t *testing.T) {
 		pod := fmt.Sprintf("{restartPolicy: Never, %s, containers: [{name: a, image: %q}]}", pinnedTo("huashan"), components.Admit)
 		const budget = "\n---\n{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: %s}, spec: {minAvailable: 0, selector: {matchLabels: {app: twice}}}}"
-		onHuashan(t, webServers("Deployment", "twice", "twice", "", "")+fmt.Sprintf(budget+budget, "a", "b")+
+		onHuashan(t, webServers("Deployment", "twice", "twice", "", "")+
 			"\n---\n{apiVersion: v1, kind: Pod, metadata: {name: bare}, spec: "+strings.Replace(pod, "Never", "Always", 1)+"}"+
 			"\n---\n{apiVersion: batch/v1, kind: Job, metadata: {name: train}, spec: {template: {spec: "+pod+"}}}", func() {
 			defer w.mustKubectl(t, "delete", "--request-timeout=1m", "validatingwebhookconfiguration/admit", "job/train", "namespace/policy")
+			// The pod must be ready first, because Kubernetes updates only one of its budgets when it changes.
+			w.create(t, fmt.Sprintf(budget+budget, "a", "b"))
 			w.installWebhook(t, "huashan")
 			patch := func(field string) {
 				w.mustKubectl(t, "patch", "validatingwebhookconfiguration/admit", "-p", `{"webhooks": [{"name": "pods.policy.example", `+field+`}]}`)
