@@ -25,7 +25,7 @@ const (
 	oldKubelet
 	namesNode
 	localVolume
-	earlierPodFails
+	otherPodUnready
 
 	// These are the scheduler's filters, in the order in which find applies them. If no node passes
 	// all of them, the last filter that rejects a node is the most useful explanation.
@@ -43,7 +43,7 @@ var obstacleClauses = map[obstacleKind]string{
 	oldKubelet:      "a kubelet older than 1.35 reports its pods as not ready when it starts",
 	namesNode:       "it sets nodeName",
 	localVolume:     "a pod is on a local volume",
-	earlierPodFails: "its StatefulSet recreates no working pod while another one is not ready",
+	otherPodUnready: "its StatefulSet recreates no working pod while another one is not ready",
 	noOtherNode:     "no other node is in service",
 	nodeAffinity:    "no other node matches its node selector or affinity",
 	taints:          "it does not tolerate the taints of the other nodes",

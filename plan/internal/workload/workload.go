@@ -153,7 +153,7 @@ func (f *forecast) stop(p *pod) stopped {
 			p.move(nil)
 		}
 	case p.NotRecreated:
-		if s.why.kind = earlierPodFails; out.Final || out.Rest == Recreate {
+		if s.why.kind = otherPodUnready; out.Final || out.Rest == Recreate {
 			p.app.stranded = true
 			p.move(nil)
 		}
