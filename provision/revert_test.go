@@ -29,12 +29,10 @@ func (h *testHost) revertible(t *testing.T) {
 	h.program(t, "ovs-vsctl", "exit 0")
 	for _, name := range []string{"hostname", "iptables", "systemctl"} {
 		fake, err := os.ReadFile(filepath.Join("confirm", "testdata", name))
-		if err == nil {
-			err = os.WriteFile(filepath.Join(h.bin, name), fake, 0o755)
-		}
 		if err != nil {
 			t.Fatal(err)
 		}
+		h.program(t, name, string(fake))
 	}
 	h.program(t, "systemd-run", `echo "$*" >>"$HOST/timers"
 for script; do :; done

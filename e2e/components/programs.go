@@ -10,6 +10,7 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
@@ -61,6 +62,9 @@ func extractProgram(archive, program, dir string) error {
 		}
 		if path.Base(header.Name) == program && header.Typeflag == tar.TypeReg {
 			content, err := io.ReadAll(reader)
+			// A process that a parallel test forks now would inherit the open file, which then can't be executed.
+			syscall.ForkLock.RLock()
+			defer syscall.ForkLock.RUnlock()
 			return errors.Join(err, os.WriteFile(filepath.Join(dir, program), content, 0o755))
 		}
 	}

@@ -197,7 +197,7 @@ func onShaolin(t *testing.T, programs string, files map[string]string, script st
 	cmd := exec.CommandContext(t.Context(), "unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-ec", internetScript+script)
 	cmd.Dir = t.TempDir()
 	for name, content := range files {
-		if err := os.WriteFile(filepath.Join(cmd.Dir, name), []byte(content), 0o700); err != nil {
+		if err := os.WriteFile(filepath.Join(cmd.Dir, name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -229,13 +229,13 @@ func TestFlannelTunnelAdmitsOnlyHosts(t *testing.T) {
 done
 both() { reaches $1 172.16.4.11; reaches $1 172.16.6.11; }
 both stranger
-./network.sh >/dev/null
+sh ./network.sh >/dev/null
 both stranger
 both peer
 reaches stranger 203.0.113.11
-echo "again:$(./network.sh)"
+echo "again:$(sh ./network.sh)"
 printf '203.0.113.66\nfd00:27::66\n' >>sources
-./network.sh >/dev/null
+sh ./network.sh >/dev/null
 for v in 4 6; do ip -n stranger neigh flush dev vx$v; done # an unanswered ARP request may still be pending
 both stranger`)
 	if want := `stranger 172.16.4.11 yes
@@ -325,7 +325,7 @@ mount --bind /run/ufw /etc/ufw
 mount --bind /run/default /etc/default
 sed -i '/^IPT_SYSCTL=/s/=.*/=/' /etc/default/ufw
 ufw --force reset >&2
-./network.sh >&2
+sh ./network.sh >&2
 # Nothing listens, so an open port refuses the connection.
 refused() { ip netns exec $1 timeout 2 bash -c ": </dev/tcp/203.0.113.11/$2" 2>&1 | grep refused; }
 says before refused stranger 2379
@@ -333,7 +333,7 @@ sh -e ./remedy >&2
 for port in 22 8443 2379 10250; do says "stranger $port" refused stranger $port; done
 says "peer 2379" refused peer 2379
 ufw reload >&2
-echo "missing: $(./network.sh)"
+echo "missing: $(sh ./network.sh)"
 sh ./rules`)
 	got, rules, _ := strings.Cut(got, "missing: \n")
 	if want := "before yes\nstranger 22 yes\nstranger 8443 yes\nstranger 2379 no\nstranger 10250 no\npeer 2379 yes\n"; got != want {

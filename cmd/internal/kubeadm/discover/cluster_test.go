@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -58,6 +59,9 @@ func (h *testHost) write(name, content string) {
 	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
 		h.t.Fatal(err)
 	}
+	// A process that a parallel test forks now would inherit the open file, which then can't be executed.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	if err := os.WriteFile(name, []byte(content), 0o755); err != nil {
 		h.t.Fatal(err)
 	}
