@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -63,9 +62,7 @@ done; true`
 			return r.String()
 		}
 		for _, f := range doc.Findings {
-			// The emulated disk is too slow for etcd.
-			emulated := f.Code == "etcd-disk-slow" && slices.Equal(f.Hosts, []string{host})
-			if f.Severity != status.Warning && !emulated {
+			if f.Severity != status.Warning {
 				t.Log(f.Text)
 				return r.String()
 			}

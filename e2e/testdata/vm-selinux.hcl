@@ -14,20 +14,6 @@ load_balancer "haproxy" {
   vip   = "10.93.0.40"
 }
 
-# The emulated member responds too slowly for etcd's default timeouts.
-etcd {
-  args = { heartbeat-interval = 500, election-timeout = 5000 }
-}
-
-# A request to the emulated etcd member can take longer than a default lease.
-controller_manager {
-  args = { leader-elect-lease-duration = "300s", leader-elect-renew-deadline = "240s" }
-}
-
-scheduler {
-  args = { leader-elect-lease-duration = "300s", leader-elect-renew-deadline = "240s" }
-}
-
 dns {
   upstreams = []
 }
