@@ -29,6 +29,7 @@ func TestCertificates(t *testing.T) {
 		"behind a link":               {cert + key, true, fact.Certificates{Exists: true, Link: true, PEM: []byte(cert)}},
 		"the key first":               {key + cert, false, fact.Certificates{Exists: true, PEM: []byte(cert)}},
 		"with an intermediate":        {cert + other + key, false, fact.Certificates{Exists: true, PEM: []byte(cert + other)}},
+		"a large bundle":              {strings.Repeat(cert, 2000), false, fact.Certificates{Exists: true, PEM: []byte(strings.Repeat(cert, 2000))}},
 		"only a key":                  {key, false, fact.Certificates{Exists: true}},
 		"a certificate without end":   {strings.TrimSuffix(cert, "-----END CERTIFICATE-----\n") + key, false, fact.Certificates{Exists: true, PEM: []byte("-----BEGIN CERTIFICATE-----\nMIIB\n")}},
 		"something else, of any size": {strings.Repeat("x", 1<<20) + "\n", false, fact.Certificates{Exists: true}},

@@ -22,7 +22,7 @@ ask_certificate() {
 		fi
 	elif out=$(sed -n '/-----BEGIN CERTIFICATE-----/,/-----END CERTIFICATE-----/{/PRIVATE KEY/q
 p
-}' "$2" 2>&1 | head -c 65536); then
+}' "$2" 2>&1); then
 		answer "$1" ok "$form$nl$out"
 	else
 		answer "$1" failed "$out"
@@ -42,7 +42,7 @@ ask_keyrings() {
 			fi
 		elif out=$(sed -n '/^# keys: /{p
 q
-}' "$path" 2>&1 | head -c 65536); then
+}' "$path" 2>&1); then
 			answer "$index" ok "value$nl$out"
 		else
 			answer "$index" failed "$out"
