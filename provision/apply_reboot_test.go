@@ -234,6 +234,7 @@ func TestRebootQuery(t *testing.T) {
 		}
 	}
 	const kernel = "kernel 6.1.0-10-amd64 is installed, and 6.1.0-9-amd64 is running"
+	const login = "0::/user.slice/user-1000.slice/session-7.scope\n"
 	for i, c := range []struct {
 		change func()
 		want   fact.Reboot
@@ -247,6 +248,9 @@ func TestRebootQuery(t *testing.T) {
 		{process("1", "/", "/usr/lib/libssl.so.3"), fact.Reboot{}},
 		{process("2", t.TempDir(), "/usr/lib/libssl.so.3 (deleted)"), fact.Reboot{}},
 		{process("3", "/", "/usr/local/bin/containerd-shim-runc-v2 (deleted)"), fact.Reboot{}},
+		{file("/processes/self/cgroup", login), fact.Reboot{}},
+		{file("/processes/5/cgroup", login), fact.Reboot{}},
+		{process("5", "/", "/usr/sbin/sshd (deleted)"), fact.Reboot{}},
 		{process("4", "/", "/usr/lib/libssl.so.3 (deleted)"), fact.Reboot{Required: "sshd uses the replaced /usr/lib/libssl.so.3"}},
 		{file("/boot/vmlinuz-6.1.0-10-amd64", ""), fact.Reboot{Required: kernel}},
 		{file(fact.RebootPath, "garbage\n"), fact.Reboot{Required: kernel}},
