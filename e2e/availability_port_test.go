@@ -7,14 +7,27 @@ import (
 )
 
 // offerBalancer makes apt install the real packages of the load balancer again, as newer versions.
-const offerBalancer = `sed -i -E '/^Package: (haproxy|keepalived)$/,/^$/ s/^Version: .*/&~old/' /var/lib/dpkg/status`
+const offerBalancer = `for v in $(dpkg-query -W -f '${Version} ' haproxy keepalived nginx); do sed -i "s/ $v\()\|$\)/ $v~old\1/g" /var/lib/dpkg/status; done`
 
 func (w *world) expectPatchedBalancer(t *testing.T, host string) {
 	t.Helper()
-	if old := w.ssh(t, host, `{ dpkg-query -W; cat /proc/[0-9]*/maps 2>/dev/null; } | grep -e '~old' -e 'haproxy (deleted)' || true`); old != "" {
+	if old := w.ssh(t, host, `{ dpkg-query -W; cat /proc/[0-9]*/maps 2>/dev/null; } | grep -e '~old' -e 'haproxy (deleted)' -e 'nginx (deleted)' || true`); old != "" {
 		t.Errorf("not patched: %s", old)
 	}
 	w.unchanged(t)
+}
+
+// patchHolder upgrades the load balancer on the host that has the VIP. No request may fail.
+func (w *world) patchHolder(t *testing.T, vip string) {
+	t.Helper()
+	host := w.whoHolds(t)
+	w.ssh(t, host, offerBalancer+"; dpkg-query -W | grep '~old'")
+	ended := w.poll(t, "patching", vip, "/livez") // /readyz fails on purpose while a stopping server still serves
+	t.Log(w.mustRun(t, "reboot", w.inventory, "-yes", "-upgrade-packages", "-if-required", "-limit", host))
+	if p := ended(); len(p.Lost) > 0 {
+		t.Errorf("lost: %v", p.Lost)
+	}
+	w.expectPatchedBalancer(t, host)
 }
 
 // TestAvailabilityAPIPort has the VIP on port 6443 of the control-plane nodes.
@@ -46,16 +59,7 @@ func TestAvailabilityAPIPort(t *testing.T) {
 			balanced(t)
 			w.unchanged(t)
 		}},
-		{"the load balancer is patched without a lost request", func(t *testing.T) {
-			host := w.whoHolds(t)
-			w.ssh(t, host, offerBalancer)
-			ended := w.poll(t, "patching", vip, "/livez") // /readyz fails on purpose while a stopping server still serves
-			t.Log(w.mustRun(t, "reboot", w.inventory, "-yes", "-upgrade-packages", "-if-required", "-limit", host))
-			if p := ended(); len(p.Lost) > 0 {
-				t.Errorf("lost: %v", p.Lost)
-			}
-			w.expectPatchedBalancer(t, host)
-		}},
+		{"the load balancer is patched without a lost request", func(t *testing.T) { w.patchHolder(t, vip) }},
 		{"the rebooted host takes over after a power failure", func(t *testing.T) {
 			ended := w.poll(t, "power failure", vip, "/livez")
 			holder := w.whoHolds(t)

@@ -116,6 +116,7 @@ func TestAvailabilityVirtualAddress(t *testing.T) {
 			w.apply(t)
 			w.unchanged(t)
 		}},
+		{"nginx is patched without a lost request", func(t *testing.T) { w.patchHolder(t, sharedAddress+":8443") }},
 	})
 }
 
