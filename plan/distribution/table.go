@@ -29,9 +29,9 @@ var releases = []Release{
 	{Family: debian, ID: "ubuntu", Name: "Ubuntu", Version: "20.04", Support: Untried, Glibc: "2.31", HAProxy: "2.0", Remark: oldLibrary},
 	{Family: debian, ID: "ubuntu", Name: "Ubuntu", Version: "22.04", Support: Untried, Glibc: "2.35"},
 	{Family: debian, ID: "ubuntu", Name: "Ubuntu", Version: "24.04", Support: Untried, Glibc: "2.39"},
-	{Family: debian, ID: "ubuntu", Name: "Ubuntu", Version: "26.04", Support: Untried, Glibc: "2.43", Remark: "tests run on [an imitation](#test-coverage-for-ubuntu)"},
+	{Family: debian, ID: "ubuntu", Name: "Ubuntu", Version: "26.04", Support: Untried, Glibc: "2.43", Remark: "tests run on [an imitation](../getting-started/limitations.md#rhel-and-ubuntu)"},
 	{Family: redHat, ID: "rhel", Name: madeFromRHEL, Version: "8", Support: Refused, Glibc: "2.28", Remark: "its kernel and cgroups are too old"},
-	{Family: redHat, ID: "rhel", Name: madeFromRHEL, Version: "9", Support: Untried, Glibc: "2.34", Remark: "tests run on [an imitation](#test-coverage-for-rhel)"},
+	{Family: redHat, ID: "rhel", Name: madeFromRHEL, Version: "9", Support: Untried, Glibc: "2.34", Remark: "tests run on [an imitation](../getting-started/limitations.md#rhel-and-ubuntu)"},
 	{Family: redHat, ID: "rhel", Name: madeFromRHEL, Version: "10", Support: Untried, Glibc: "2.39"},
 }
 
