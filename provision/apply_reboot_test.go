@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -120,10 +121,14 @@ func TestRebootOfNodes(t *testing.T) {
 		stage     fact.RebootStage
 		fails     string
 		timeLimit time.Duration
+		patches   bool // the load balancer on the holder of the VIP
 	}{
 		{name: "healthy", want: []string{before, cordon, drain, before, after, pod, uncordon}, reboots: 1, units: "stop kubelet.service\n", stage: fact.RebootDone},
 		{name: "another host is unhealthy", prepare: func(_ *testing.T, _ *testHost, c *fakeChecks, _ *fakeNodes) { c.unhealthy = broken },
 			want: []string{before}, stage: fact.RebootPending, fails: "another host is unhealthy: broken"},
+		{name: "another host fails during the drain", patches: true, prepare: func(_ *testing.T, _ *testHost, c *fakeChecks, n *fakeNodes) {
+			n.drains = func(context.Context, string) error { c.unhealthy = broken; return nil }
+		}, want: []string{before, cordon, drain, before, uncordon}, stage: fact.RebootPending, fails: "another host is unhealthy: broken"},
 		{name: "the drain fails", prepare: func(_ *testing.T, _ *testHost, _ *fakeChecks, n *fakeNodes) {
 			n.drains = func(context.Context, string) error { return broken }
 		}, want: []string{before, cordon, drain, uncordon}, stage: fact.RebootPending, fails: "broken"},
@@ -147,6 +152,9 @@ func TestRebootOfNodes(t *testing.T) {
 			r := resource.Reboot{BootID: "boot", Timeout: time.Minute, Runtime: "containerd.service", Pods: &resource.Gate{Check: resource.Check{Kind: resource.CheckNewPod}}}
 			if c.timeLimit > 0 {
 				r.Timeout = c.timeLimit
+			}
+			if c.patches {
+				r.Upgrade, r.VIP = true, netip.MustParseAddr("192.0.2.40")
 			}
 			first := f.add(plan.Step{Host: "shaolin", Resource: r, Rollout: &plan.Rollout{Evacuate: "shaolin"}})
 			f.add(plan.Step{Host: "wudang", Resource: resource.Reboot{BootID: "boot", Timeout: time.Minute}, Rollout: &plan.Rollout{Group: "next"}, After: []plan.StepID{first}})

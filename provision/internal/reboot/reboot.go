@@ -162,6 +162,11 @@ func (ap *Appliers) prepareReboot(ctx context.Context, t *step.Task, r resource.
 		}
 	}
 	if r.Upgrade {
+		if r.VIP.IsValid() { // the host that takes the VIP may have failed during the drain
+			if err := checkOthers(); err != nil {
+				return false, err
+			}
+		}
 		// The packages restart the load balancer and keepalived. A returning host does not take the VIP back.
 		if err := errors.Join(ap.releaseVIP(ctx, t, r), startKeepalived(ctx, t, r)); err != nil {
 			return false, err
