@@ -141,6 +141,7 @@ func TestStateRevertedMember(t *testing.T) {
 	w.offline(t, w.lab.Revert, "shaolin", "wudang")
 	w.reports(t, "can outvote emei")
 	etcdSays(t, w.run(t, "plan", "-limit", "emei", w.inventory).String(), "can outvote emei")
+	etcdSays(t, w.run(t, "reboot", "-yes", "-limit", "emei", w.inventory).String(), "can outvote emei")
 	hint := w.hintOf(t, "etcd-majority-reverted")
 	w.ssh(t, "emei", etcdCommand(t, hint, "systemctl stop"))
 	w.shell(t, etcdCommand(t, hint, "kinstall restore")+" -yes -clear")
