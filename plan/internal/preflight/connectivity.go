@@ -88,8 +88,8 @@ func RemotePorts(p *model.Index, from inventory.Host) []RemotePort {
 }
 
 // Connectivity returns the check for ports on other hosts that a firewall blocks. Before the
-// installation, nothing listens on these ports. A refused connection therefore counts as success,
-// because the refusal shows that packets pass in both directions.
+// installation, nothing listens on these ports. A connection that TCP refuses therefore counts as
+// success, because the refusal shows that packets pass in both directions.
 func Connectivity() HostCondition {
 	return HostCondition{
 		Name:   "reach",
