@@ -38,7 +38,11 @@ func droppedPodAddresses(t *testing.T, w *world) {
 	if len(problems) != len(nodes) || slices.ContainsFunc(problems, func(p plan.Problem) bool { return p.Code != "pod-addresses-dropped" }) {
 		t.Errorf("problems: %+v", problems)
 	}
-	w.shell(t, "iptables -A FORWARD -p icmp -j DROP")
+	w.shell(t, "iptables -I FORWARD -p icmp -j ACCEPT")
+	if r := w.mustRun(t, "plan", "-json", w.inventory); !strings.Contains(r.stdout, "ICMP arrives from a pod address, but UDP does not") {
+		t.Errorf("the plan relies on ICMP alone: %.3000s", r)
+	}
+	w.shell(t, "iptables -R FORWARD 1 -p icmp -j DROP")
 	defer w.shell(t, "iptables -D FORWARD -p icmp -j DROP")
 	w.ssh(t, "huashan", "echo search lab.example >>/etc/resolv.conf") // the lab has no DNS server
 	defer w.ssh(t, "huashan", "sed -i /^search/d /etc/resolv.conf")

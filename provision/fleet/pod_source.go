@@ -42,7 +42,8 @@ func (f *Fleet) UnprovenSources(ctx context.Context, tests []plan.SourceTest) (u
 	return unproven
 }
 
-// testSource sends four packets from the pod's address, and then one from the host's own.
+// testSource sends four ICMP packets from the pod's address, and one from the host's own. If they
+// arrive, it tries UDP.
 func (f *Fleet) testSource(ctx context.Context, t plan.SourceTest) (passed bool, unknown string) {
 	ok := true
 	run := func(host string, words ...string) int {
@@ -54,22 +55,35 @@ func (f *Fleet) testSource(ctx context.Context, t plan.SourceTest) (passed bool,
 		n, _ := strconv.Atoi(strings.TrimSpace(said))
 		return n
 	}
-	// An IPv4 header, which the kernel completes, and an ICMP address mask request.
-	packet := func(from netip.Addr) string {
-		return fmt.Sprintf("450000200000000040010000%x%x1100eeff0000000000000000", from.As4(), t.ToAddress.As4())
+	// Each packet has an IPv4 header, which the kernel completes.
+	packet := func(protocol int, from netip.Addr, payload string) []string {
+		return []string{fmt.Sprintf("450000200000000040%02x0000%x%x%s", protocol, from.As4(), t.ToAddress.As4(), payload)}
 	}
-	pod := packet(t.Pod)
-	before := run(t.To, "count")
-	run(t.From, "send", pod, pod, pod, pod, packet(t.FromAddress))
-	switch arrived := run(t.To, "count") - before; {
+	arrivals := func(group, counter string, packets []string) int {
+		before := run(t.To, "count", group, counter)
+		run(t.From, append([]string{"send"}, packets...)...)
+		return run(t.To, "count", group, counter) - before
+	}
+	receiverFilters := func() bool { return run(t.To, "filters", t.ToAddress.String(), t.Pod.String()) > 0 }
+	const (
+		icmp, udp   = 1, 17
+		maskRequest = "1100eeff0000000000000000" // nothing else sends one, and Linux counts it without an answer
+		toDiscard   = "00090009000c000000000000" // from and to port 9, where nothing listens
+	)
+	fromPod := slices.Repeat(packet(icmp, t.Pod, maskRequest), 4)
+	switch arrived := arrivals("IcmpMsg", "InType17", append(fromPod, packet(icmp, t.FromAddress, maskRequest)...)); {
 	case !ok:
 		return false, "the test needs perl or python3, and a raw socket"
-	case arrived > 1:
-		return true, ""
 	case arrived < 1:
 		return false, "the test's ICMP packets are blocked"
-	case run(t.To, "filters", t.ToAddress.String(), t.Pod.String()) > 0 || !ok:
+	case arrived == 1 && (receiverFilters() || !ok):
 		return false, "the test's packets were dropped, possibly by the receiving host"
+	case arrived == 1:
+		return false, ""
 	}
-	return false, ""
+	// A security group may allow ICMP from anywhere. Other checks cover the receiver's own firewall.
+	if arrivals("Udp", "NoPorts", slices.Repeat(packet(udp, t.Pod, toDiscard), 16)) < 8 && !receiverFilters() {
+		return false, "ICMP arrives from a pod address, but UDP does not"
+	}
+	return true, ""
 }

@@ -1,7 +1,6 @@
-# The receiver counts ICMP address mask requests (type 17). Nothing else sends them,
-# and Linux counts them without an answer.
+# count GROUP NAME prints a counter of received packets.
 count() {
-	awk '$1 == "IcmpMsg:" { for (i = 2; i <= NF; i++) { if (name[i] == "InType17") n = $i; name[i] = $i } } END { print n + 0 }' /proc/net/snmp
+	awk -v group="$1:" -v wanted="$2" '$1 == group { for (i = 2; i <= NF; i++) { if (name[i] == wanted) n = $i; name[i] = $i } } END { print n + 0 }' /proc/net/snmp
 }
 
 # filters ADDRESS POD prints 1 if the host itself might drop a packet from POD.
