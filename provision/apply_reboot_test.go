@@ -260,6 +260,7 @@ func TestRebootQuery(t *testing.T) {
 		{file("/processes/5/cgroup", login), fact.Reboot{}},
 		{process("5", "/", "/usr/sbin/sshd (deleted)"), fact.Reboot{}},
 		{process("4", "/", "/usr/lib/libssl.so.3 (deleted)"), fact.Reboot{Required: "sshd uses the replaced /usr/lib/libssl.so.3"}},
+		{process("0", "/", "/usr/share/app/bin/app (deleted)"), fact.Reboot{Required: "sshd uses the replaced /usr/share/app/bin/app"}},
 		{file("/boot/vmlinuz-6.1.0-10-amd64", ""), fact.Reboot{Required: kernel}},
 		{file(fact.RebootPath, "garbage\n"), fact.Reboot{Required: kernel}},
 		{file(fact.RebootPath, string(record.Format())), fact.Reboot{Required: kernel, Record: record}},
