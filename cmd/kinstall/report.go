@@ -105,12 +105,16 @@ func painter(color bool) func(style, text string) string {
 func summarizeSteps(report *provision.Report) string {
 	counts := map[resource.Action]int{}
 	hosts, nonHosts := map[string]bool{}, map[string]bool{}
+	mayReboot := false // the report does not say whether such a step has rebooted its host
 	for _, r := range report.Results {
 		if r.Kind != provision.Finished || r.Item.Change.Action == resource.Wait {
 			continue
 		}
 		if counts[r.Item.Change.Action]++; r.Item.Change.Action == resource.Update && r.Item.Change.Restarts(r.Item.Step.Resource.ID()) {
 			counts[resource.Restart]++
+		}
+		if reboot, ok := r.Item.Step.Resource.(resource.Reboot); ok && reboot.IfRequired {
+			mayReboot = true
 		}
 		if host := r.Item.Step.Host; host != plan.Operator && host != plan.Cluster {
 			hosts[host] = true
@@ -125,6 +129,9 @@ func summarizeSteps(report *provision.Report) string {
 	}
 	if n := counts[resource.Deferred]; n > 0 {
 		text += fmt.Sprintf(", %d resolved during apply", n)
+	}
+	if mayReboot {
+		text = "upgraded, and rebooted if required,"
 	}
 	location := "on " + english.Count(len(hosts), "host")
 	switch {

@@ -30,3 +30,11 @@ func TestSummarizeSteps(t *testing.T) {
 		}
 	}
 }
+
+func TestSummaryOfAnOptionalReboot(t *testing.T) {
+	item := plan.Item{Step: &plan.Step{Host: "emei", Resource: resource.Reboot{IfRequired: true}}, Change: &resource.Change{Action: resource.Update}}
+	got := summarizeSteps(&provision.Report{Elapsed: time.Second, Results: []provision.Result{{Item: item, Kind: provision.Finished}}})
+	if want := "upgraded, and rebooted if required, on 1 host in 1.0 s"; got != want {
+		t.Errorf("%q, not %q", got, want)
+	}
+}
