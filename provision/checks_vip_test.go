@@ -64,7 +64,7 @@ func TestVIPWithoutAHost(t *testing.T) {
 	set("emei", "address", true)
 	e.delta.Unreachable = nil
 	err := realChecks(e).Try(t.Context(), resource.Check{Kind: resource.CheckVirtualAddress})
-	if err == nil || !strings.Contains(err.Error(), "wudang and emei hold the VIP 10.88.0.40") {
+	if err == nil || !strings.Contains(err.Error(), "wudang, emei hold the VIP 10.88.0.40") {
 		t.Errorf("%v", err)
 	}
 }

@@ -195,7 +195,11 @@ func (r *rules) balancerPort(h *hostDecl) bool {
 	}
 	lb.Redirected = lb.Redirected || lb.Port == APIPort && h.Has(RoleMaster) && r.IsSet(&lb.VirtualAddress)
 	if by := takenPorts(h)[lb.ListenPort()]; by != "" {
-		r.Report(problem.PortConflict.At(r.Subject(&lb.Port, lb), "Port %d of %s is used by %s.", lb.ListenPort(), h.called(), by))
+		conflict := problem.PortConflict.At(r.Subject(&lb.Port, lb), "Port %d of %s is used by %s.", lb.ListenPort(), h.called(), by)
+		if lb.ListenPort() == APIPort {
+			conflict = conflict.Advise("Choose another port, or set vip.")
+		}
+		r.Report(conflict)
 		return false
 	}
 	return true

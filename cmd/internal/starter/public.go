@@ -56,10 +56,13 @@ func (p *Proposal) writePublicAPIs(w *writer) {
 	}
 }
 
-// Warnings returns what the user should know about public addresses before the first plan.
+// Warnings returns what the user should know about the network before the first plan.
 func (p *Proposal) Warnings() (warnings []string) {
 	if p.unproven != "" {
 		warnings = append(warnings, "Warning: the cluster does not use the machines' private network, because "+p.unproven+".")
+	}
+	if p.tunnels != "" {
+		warnings = append(warnings, "Pods need tunnels, because "+p.tunnels+". Firewalls must allow UDP port 8472 between the machines; kinstall does not test that port.")
 	}
 	const name = "kinstall-proposal.hcl" // under the user's name, Load would also look for NAME.d
 	inv, _, diags := inventory.Load(name, inventory.Options{ReadFile: func(path string) ([]byte, error) {

@@ -114,7 +114,7 @@ func (p *Proposal) writeNetwork(w *writer) {
 		}
 	}
 	if p.unmeasured && p.mtu-overhead > safeMTU {
-		w.comment("The path MTU is unknown, because ping is blocked or missing. This value fits all usual networks. If packets of %d bytes pass, %d is faster.", p.mtu, p.mtu-overhead)
+		w.comment("The path MTU is unknown, because ping is blocked or missing. This value fits all usual networks. If the network carries packets of %d bytes, `mtu = %d` is faster.", p.mtu, p.mtu-overhead)
 		w.line("mtu = %d\n", safeMTU)
 	} else if p.mtu < ethernetMTU {
 		w.comment("Packets between the machines can have at most %d bytes.", p.mtu)

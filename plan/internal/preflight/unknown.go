@@ -64,7 +64,7 @@ func uncheckedOn(p *model.Index, host inventory.Host, facts fact.Set) (all []str
 	}
 	for _, peer := range PathPeers(p, host) {
 		if found, err := facts.Path(peer.Address.String()); err == nil && !found.Answers {
-			all = append(all, "the path MTU (ping is blocked or missing)")
+			all = append(all, "the path MTU to other hosts (ping is blocked or missing)")
 		}
 	}
 	for _, need := range kernelNeeds {

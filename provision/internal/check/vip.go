@@ -57,7 +57,7 @@ func vipHolder(peers []peer, vip netip.Addr) (string, error) {
 	}
 	switch {
 	case len(holders) > 1:
-		return "", fmt.Errorf("%s hold the VIP %s at the same time", strings.Join(holders, " and "), vip)
+		return "", fmt.Errorf("%s hold the VIP %s at the same time; a firewall may block VRRP (IP protocol 112)", strings.Join(holders, ", "), vip)
 	case len(holders) == 1:
 		return holders[0], errors.Join(unknown...) // a host that can't be queried may hold the VIP too
 	}
