@@ -1,40 +1,40 @@
-has bash && has timeout || exit
+# try SECONDS ADDRESS,PORT... prints the ports that accept a connection, or that TCP refuses.
+if perl -MSocket -e 1 2>/dev/null; then
+	# A firewall's REJECT refuses with ICMP, which Linux puts into the socket's error queue.
+	try() {
+		perl -e 'use Socket qw(:DEFAULT inet_pton pack_sockaddr_in6);
+		($seconds, $ip_recverr, $ipv6_recverr, $msg_errqueue) = (shift, 11, 25, 0x2000);
+		for (@ARGV) {
+			next if fork;
+			alarm $seconds;
+			($host, $port) = split /,/;
+			($family, $level, $option, $pack) = $host =~ /:/ ? (AF_INET6, 41, $ipv6_recverr, \&pack_sockaddr_in6) : (AF_INET, 0, $ip_recverr, \&pack_sockaddr_in);
+			socket(S, $family, SOCK_STREAM, 0) and setsockopt(S, $level, $option, 1);
+			print "$_\n" if connect(S, $pack->($port, inet_pton($family, $host))) or $! =~ /refused/ and not defined recv(S, $error, 1, $msg_errqueue);
+			exit;
+		}
+		1 while wait > 0' "$@"
+	}
+elif has bash && has timeout; then
+	try() {
+		timeout "$1" bash -c 'shift
+		for at; do
+			(
+				said=$({ : <>"/dev/tcp/${at%,*}/${at#*,}"; } 2>&1) || [[ $said == *refused* ]] && echo "$at"
+			) &
+		done
+		wait' - "$@"
+	}
+else
+	exit
+fi
 echo tried
-try() { # SECONDS ADDRESS,PORT...: prints those that answer
-	timeout "$1" bash -c 'shift
-	for at; do
-		(
-			said=$({ : <>"/dev/tcp/${at%,*}/${at#*,}"; } 2>&1) || [[ $said == *refused* ]] && echo "$at"
-		) &
-	done
-	wait' - "$@"
-}
-icmp_errors() {
-	cat /proc/net/snmp /proc/net/snmp6 2>/dev/null |
-		awk '$1 == "Icmp6InDestUnreachs" { n += $2 } $1 == "Icmp:" { for (i = 2; i <= NF; i++) { if (name[i] == "InDestUnreachs") n += $i; name[i] = $i } } END { print n + 0 }'
-}
-# rejected ADDRESS,PORT succeeds if ICMP refuses each connection, as a firewall does. A
-# closed port refuses with TCP.
-rejected() {
-	for _ in 1 2; do
-		errors=$(icmp_errors)
-		try 3 "$1" >/dev/null
-		[ "$(icmp_errors)" != "$errors" ] || return 1
-	done
-}
-errors=$(icmp_errors)
 answered=" $(try 3 "$@" | tr '\n' ' ')"
-silent=
 for at; do
-	case $answered in *" $at "*) ;; *) silent="$silent $at" ;; esac
+	shift
+	case $answered in
+	*" $at "*) echo "$at" ;;
+	*) set -- "$@" "$at" ;;
+	esac
 done
-# shellcheck disable=SC2086 # one argument for each port
-if [ -n "$silent" ]; then answered="$answered$(try 5 $silent | tr '\n' ' ')"; fi # a busy host takes its time
-# Linux sends one ICMP error per second, so only the first rejected ports are found. On an
-# installed host, the pods' traffic raises the counter too.
-left=4
-if installed || [ "$(icmp_errors)" = "$errors" ]; then left=0; fi
-for at; do
-	case $answered in *" $at "*) ;; *) continue ;; esac
-	if [ "$left" -gt 0 ] && rejected "$at"; then left=$((left - 1)); else echo "$at"; fi
-done
+if [ "$#" -gt 0 ]; then try 5 "$@"; fi # a busy host takes its time

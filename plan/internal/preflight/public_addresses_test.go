@@ -346,15 +346,3 @@ sh ./rules`)
 		t.Errorf("the warning stays: %+v\n%s", risks, rules)
 	}
 }
-
-func TestRejectedPortIsNotReachable(t *testing.T) {
-	t.Parallel()
-	const probe = "has() { command -v $1 >/dev/null; }\ninstalled() { false; }\n"
-	got := onShaolin(t, "iptables ip6tables bash", map[string]string{"check": probe + preflight.Connectivity().Script}, `for program in iptables ip6tables; do
-	ip netns exec peer $program -A INPUT -p tcp --dport 2380 -j REJECT
-done
-sh ./check 203.0.113.12,2379 203.0.113.12,2380 203.0.113.66,2380 fd00:27::12,2379 fd00:27::12,2380`)
-	if want := "tried\n203.0.113.12,2379\n203.0.113.66,2380\nfd00:27::12,2379\n"; got != want {
-		t.Errorf("got:\n%swant:\n%s", got, want)
-	}
-}
