@@ -64,26 +64,26 @@ func (f *Fleet) testSource(ctx context.Context, t plan.SourceTest) (passed bool,
 		run(t.From, append([]string{"send"}, packets...)...)
 		return run(t.To, "count", group, counter) - before
 	}
-	receiverFilters := func() bool { return run(t.To, "filters", t.ToAddress.String(), t.Pod.String()) > 0 }
 	const (
 		icmp, udp   = 1, 17
 		maskRequest = "1100eeff0000000000000000" // nothing else sends one, and Linux counts it without an answer
 		toDiscard   = "00090009000c000000000000" // from and to port 9, where nothing listens
 	)
 	fromPod := slices.Repeat(packet(icmp, t.Pod, maskRequest), 4)
-	switch arrived := arrivals("IcmpMsg", "InType17", append(fromPod, packet(icmp, t.FromAddress, maskRequest)...)); {
+	icmpCount := arrivals("IcmpMsg", "InType17", append(fromPod, packet(icmp, t.FromAddress, maskRequest)...))
+	// A security group may allow ICMP from anywhere. Other traffic raises the counter of UDP, too.
+	passed = icmpCount > 1 && arrivals("Udp", "NoPorts", slices.Repeat(packet(udp, t.Pod, toDiscard), 16)) >= 8
+	switch {
 	case !ok:
 		return false, "the test needs perl or python3, and a raw socket"
-	case arrived < 1:
-		return false, "the test's ICMP packets are blocked"
-	case arrived == 1 && (receiverFilters() || !ok):
-		return false, "the test's packets were dropped, possibly by the receiving host"
-	case arrived == 1:
-		return false, ""
-	}
-	// A security group may allow ICMP from anywhere. Other checks cover the receiver's own firewall.
-	if arrivals("Udp", "NoPorts", slices.Repeat(packet(udp, t.Pod, toDiscard), 16)) < 8 && !receiverFilters() {
+	case passed:
+		return true, ""
+	case icmpCount > 1:
 		return false, "ICMP arrives from a pod address, but UDP does not"
+	case icmpCount < 1:
+		return false, "the test's ICMP packets are blocked"
+	case run(t.To, "filters", t.ToAddress.String(), t.Pod.String()) > 0 || !ok:
+		return false, "the test's packets were dropped, possibly by the receiving host"
 	}
-	return true, ""
+	return false, ""
 }
