@@ -27,10 +27,12 @@ reboot_check() (
 	done
 	# A process with another root is in a container, unless it belongs to a service, as
 	# HAProxy's workers do. /usr/local has kinstall's own binaries.
-	replaced=$(timeout 30 grep -a -s -H -m 1 -E ' r-xp [^/]*/(usr/)?(lib[^/]*|s?bin)/.* \(deleted\)$' "$4"/[0-9]*/maps)
+	replaced=$(timeout 30 grep -a -s -H -m 1 -E ' r-xp [^/]*/(usr/)?(lib[^/]*|s?bin|share)/.* \(deleted\)$' "$4"/[0-9]*/maps)
 	if [ $? = 124 ]; then echo 'unknown the processes could not be read within 30 s'; fi
+	login=$(grep -s -m 1 '/session-[^/]*\.scope$' "$4/self/cgroup") # kinstall's own, which ends with the run
 	printf '%s\n' "$replaced" | while IFS= read -r line; do
 		process=${line%%/maps:*} file=${line#* /}
+		if [ -n "$login" ] && grep -qsxF -- "$login" "$process/cgroup"; then continue; fi
 		if [ "$process/root" -ef / ] || grep -qs ':/system\.slice/[^/]*\.service$' "$process/cgroup"; then
 			echo "required $(cat "$process/comm") uses the replaced /${file% (deleted)}"
 		fi
