@@ -76,8 +76,8 @@ func TestApproveWithoutAPI(t *testing.T) {
 	f.Inventory.Hosts[0].Roles = []string{inventory.RoleMaster}
 	step := plan.Step{Host: "shaolin", Resource: resource.ServingCertificate{Certificate: resource.RotatedCertificate{Wanted: resource.Certificate{Path: "/current.pem", CommonName: "system:node:shaolin"}}}}
 	begin := time.Now()
-	decisions, err := f.approveWithin(t.Context(), &plan.Plan{Inventory: f.Inventory, Steps: []plan.Step{step}}, time.Second)
-	if err == nil || len(decisions) > 0 || !strings.Contains(err.Error(), "timed out after 1s") || !strings.Contains(err.Error(), "API server shaolin") {
+	decisions, err := f.approveWithin(t.Context(), &plan.Plan{Inventory: f.Inventory, Steps: []plan.Step{step}}, 5*time.Second)
+	if err == nil || len(decisions) > 0 || !strings.Contains(err.Error(), "timed out after 5s") || !strings.Contains(err.Error(), "API server shaolin") {
 		t.Errorf("%v, %v", decisions, err)
 	}
 	if took := time.Since(begin); took > 30*time.Second {
