@@ -168,7 +168,11 @@ func (l *Lab) writeOperatorFiles(machines []Machine) error {
 func sshConfig(machines []Machine, operatorDir string) string {
 	var b strings.Builder
 	for _, m := range machines {
-		fmt.Fprintf(&b, "Host %s\n\tHostName %s\n\tHostKeyAlias %s\n\n", m.Name, m.Address, m.Name)
+		fmt.Fprintf(&b, "Host %s\n\tHostName %s\n\tHostKeyAlias %s\n", m.Name, m.Address, m.Name)
+		if m.vm() != nil { // an emulated machine can be silent for long while it starts its services
+			b.WriteString("\tConnectTimeout 60\n\tServerAliveCountMax 24\n")
+		}
+		b.WriteString("\n")
 	}
 	fmt.Fprintf(&b, `Host *
 	User root
