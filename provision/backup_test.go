@@ -43,9 +43,7 @@ func newBackedUp(t *testing.T, after string) backedUp {
 
 func (h backedUp) program(name, text string) {
 	h.t.Helper()
-	if err := os.WriteFile(filepath.Join(h.dir, "bin", name), []byte(text), 0o755); err != nil {
-		h.t.Fatal(err)
-	}
+	writeProgram(h.t, filepath.Join(h.dir, "bin", name), text)
 }
 
 func (h backedUp) file(name, text string) {

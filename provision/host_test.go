@@ -97,10 +97,15 @@ func (h *testHost) stagingPrefix() string {
 // The method program installs a shell script as a program on the host.
 func (h *testHost) program(t *testing.T, name, script string) {
 	t.Helper()
+	writeProgram(t, filepath.Join(h.bin, name), "#!/bin/sh\n"+script)
+}
+
+func writeProgram(t *testing.T, path, text string) {
+	t.Helper()
 	// A process that another test forks now would inherit the open file, which then can't be executed.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
-	if err := os.WriteFile(filepath.Join(h.bin, name), []byte("#!/bin/sh\n"+script), 0o755); err != nil {
+	if err := os.WriteFile(path, []byte(text), 0o755); err != nil {
 		t.Fatal(err)
 	}
 }
