@@ -30,8 +30,7 @@ func TestRestore(t *testing.T) {
 	h.program(t, "systemctl", systemctl)
 	h.program(t, "etcdutl", etcdutl)
 	const data = "/var/lib/it's etcd"
-	for path, content := range map[string]string{"/run/units/etcd.service": "", data + "/member/wal/data": "of today",
-		data + "/restored/member/old": "of a run that was killed", data + "/restored.member/old": "of a run that was killed later"} {
+	for path, content := range map[string]string{"/run/units/etcd.service": "", data + "/member/wal/data": "of today", data + "/restored/member/old": "of a run that was killed"} {
 		h.file(t, path, content)
 	}
 	content := []byte("of the snapshot")

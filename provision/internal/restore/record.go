@@ -11,6 +11,7 @@ import (
 	"github.com/kinstall/kinstall/plan/resource"
 	"github.com/kinstall/kinstall/provision/fleet"
 	"github.com/kinstall/kinstall/provision/internal/step"
+	"github.com/kinstall/kinstall/provision/shell"
 )
 
 // Begin records on each etcd member that a restore is unfinished. It does nothing for another plan.
@@ -44,8 +45,10 @@ func (ap *Appliers) RestoredObjects(ctx context.Context, t *step.Task, r resourc
 			return fact.Record{}, err
 		}
 	}
+	// A host that failed right after the swap counts as restored, but still has the staging directory.
+	ready := resource.EtcdSnapshot{Directory: ap.Fleet.Inventory.Etcd.DataDir}.Ready()
 	return fact.Record{}, ap.onMembers(ctx, func(m *fleet.Machine) error {
-		return m.Script(ctx, "remove "+fact.RestorePath, "rm -f -- "+fact.RestorePath+"\nsync -- "+path.Dir(fact.RestorePath)+"\n")
+		return m.Script(ctx, "remove "+fact.RestorePath, "rm -rf -- "+shell.Quote(ready)+" "+fact.RestorePath+"\nsync -- "+path.Dir(fact.RestorePath)+"\n")
 	})
 }
 

@@ -46,7 +46,7 @@ func (ap *Appliers) EtcdSnapshot(ctx context.Context, t *step.Task, s resource.E
 	}
 	t.Report("restoring")
 	ready := shell.Quote(s.Ready())
-	return fact.Record{}, t.Machine.Script(ctx, t.Label, transfer.VerifyScript(remote, s.Snapshot.SHA256)+fmt.Sprintf(`rm -rf -- %[1]s %[1]s.member
+	return fact.Record{}, t.Machine.Script(ctx, t.Label, transfer.VerifyScript(remote, s.Snapshot.SHA256)+fmt.Sprintf(`rm -rf -- %[1]s
 tmp=%[1]s # removed on failure, for example if the disk is full
 etcdutl snapshot restore "$upload" --data-dir %[1]s \
 	--name %[2]s --initial-advertise-peer-urls %[3]s \
@@ -66,7 +66,7 @@ func (ap *Appliers) sendSnapshot(ctx context.Context, t *step.Task, s resource.S
 }
 
 // EtcdRestore stops etcd, moves its data directory aside, and moves the restored data
-// directory into place. If the script is killed between these two moves, the etcd member has no data.
+// directory into place. If the script is killed between the two moves, the etcd member has no data.
 // The next run detects this and restores the snapshot again.
 func (ap *Appliers) EtcdRestore(ctx context.Context, t *step.Task, r resource.EtcdRestore) (fact.Record, error) {
 	return fact.Record{}, t.Machine.Script(ctx, t.Label, shell.Set("unit", resource.ID(plan.EtcdUnit).Name(), "ready", r.Ready(), "data", r.Directory,
