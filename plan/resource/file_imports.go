@@ -48,9 +48,10 @@ type OptionalImport struct {
 	DropIns DropIns
 	// Without is the file's content without the import, and WithoutSHA256 is its digest.
 	Without, WithoutSHA256 string
-	// Ignoring is the content with an empty list of imports. It is set if the planned containerd
-	// would otherwise read the drop-ins.
+	// Ignoring is the content with an empty list of imports.
 	Ignoring string
+	// ByDefault is true if the planned containerd reads the drop-ins unless the file has that list.
+	ByDefault bool
 }
 
 // ImportsByDefault reports whether a version of containerd reads its drop-ins if the file lists no
@@ -68,11 +69,14 @@ func (d DropIns) Active(facts fact.Set, content []byte) bool {
 	return len(files) > 0 && settings != nil && settings["imports"] == nil && ImportsByDefault(installed.Version)
 }
 
-// withoutImport returns the file for a host whose drop-ins must stay inactive.
+// withoutImport returns the file for a host whose drop-ins must stay inactive. An empty list of
+// imports is kept, because the installed containerd may need it until it is replaced.
 func (f File) withoutImport(facts fact.Set) File {
 	optional := f.Import
 	f.Content, f.SHA256, f.Import = optional.Without, optional.WithoutSHA256, nil
-	if files, _ := optional.DropIns.Files(facts); len(files) > 0 && optional.Ignoring != "" {
+	found, _ := facts.File(f.Path)
+	imports, listed := FormatTOML.decode(found.Content)["imports"].([]any)
+	if files, _ := optional.DropIns.Files(facts); len(files) > 0 && (optional.ByDefault || listed && len(imports) == 0) {
 		f.Content, f.SHA256 = optional.Ignoring, ""
 	}
 	return f

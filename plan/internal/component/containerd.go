@@ -85,9 +85,10 @@ func (c *Compiler) containerdInputs(h inventory.Host) []resource.Input {
 func (c *Compiler) containerdConfig(rendered []byte, settings map[string]any) resource.File {
 	f := NewFile(layout.ContainerdConfig, c.merged(rendered, settings, MergedTOML))
 	if _, listed := settings["imports"]; !listed {
-		optional := &resource.OptionalImport{DropIns: layout.ContainerdDropIns, Without: f.Content, WithoutSHA256: f.SHA256}
-		if resource.ImportsByDefault(c.Inventory.Runtime.Version) {
-			optional.Ignoring = string(c.merged(rendered, inventory.Merged(settings, map[string]any{"imports": []any{}}), MergedTOML))
+		optional := &resource.OptionalImport{
+			DropIns: layout.ContainerdDropIns, Without: f.Content, WithoutSHA256: f.SHA256,
+			Ignoring:  string(c.merged(rendered, inventory.Merged(settings, map[string]any{"imports": []any{}}), MergedTOML)),
+			ByDefault: resource.ImportsByDefault(c.Inventory.Runtime.Version),
 		}
 		settings = inventory.Merged(settings, map[string]any{"imports": []any{optional.DropIns.Pattern()}})
 		f = NewFile(layout.ContainerdConfig, c.merged(rendered, settings, MergedTOML))

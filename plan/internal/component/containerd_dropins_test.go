@@ -347,3 +347,19 @@ func TestContainerdThatImportsByDefault(t *testing.T) {
 		}
 	}
 }
+
+// If the change of version is interrupted, the state file still names 2.3.9. With a file that lists no
+// imports, the next plan would take the drop-ins for active, and import them.
+func TestDropInsStayIgnoredAfterLeavingContainerdThatImportsByDefault(t *testing.T) {
+	h := newRuntimeHost(t, "single", nil)
+	h.dropIn("old.toml", "version = 3\n")
+	for _, version := range []string{"2.3.9", "2.4.3"} {
+		h.p.Inventory.Runtime.Version = version
+		h.p = plantest.Compile(t, h.p.Inventory)
+		h.apply()
+		h.facts.Host.State.Resources[string(resource.Artifact{Name: layout.ReleaseContainerd}.ID())] = &fact.Record{Version: "2.3.9"}
+		if warnings := h.unchanged(version); !strings.Contains(warnings, "containerd ignores") || !strings.Contains(h.content(), "imports = []") {
+			t.Errorf("%s: %s\n%s", version, warnings, h.content())
+		}
+	}
+}
