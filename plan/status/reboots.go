@@ -29,7 +29,7 @@ func (j *judge) reboots() {
 		j.doc.Notes = append(j.doc.Notes, fmt.Sprintf("a reboot is required on %s: run `kinstall reboot %s -if-required`", someHosts(required), j.file))
 	}
 	if len(open) > 0 {
-		j.doc.Notes = append(j.doc.Notes, fmt.Sprintf("a rolling reboot has not finished on %s: if it was interrupted, `kinstall reboot %s` resumes it", someHosts(open), j.file))
+		j.doc.Notes = append(j.doc.Notes, fmt.Sprintf("a rolling reboot has not finished on %s: if it was interrupted, run it again with the same flags", someHosts(open)))
 	}
 }
 
