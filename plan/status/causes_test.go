@@ -103,6 +103,16 @@ func TestCauses(t *testing.T) {
 		}, "api-server-not-ready pod-network-skipped<0", "its etcd proxy hangs", false},
 		{"a reloaded etcd proxy", func(w *world) { w.put("master-2", fact.KindCondition, "old-etcd-proxies", []string{"7"}) },
 			"etcd-proxy-reloaded", "warning: master-2: its etcd proxy was reloaded", false},
+		{"a flushed firewall", func(w *world) {
+			rule := resource.FirewallRule{Table: "filter", Chain: "FORWARD", Rule: []string{"-j", "ACCEPT"}}
+			for _, host := range []string{"master-1", "master-2", "master-3"} {
+				w.add(host, rule)
+				w.put(host, fact.KindFirewall, rule.ID().Name(), fact.Value{Exists: host == "master-1"})
+				if host != "master-3" { // its rule is new in the inventory
+					w.remember(host, rule, fact.Record{Digest: "present"})
+				}
+			}
+		}, "", "note: kinstall's firewall rules are missing on master-2, for example", false},
 		{"two frozen members", func(w *world) {
 			w.vitals(1, fact.Vitals{EtcdSilent: true}, "frozen")
 			w.vitals(2, fact.Vitals{EtcdSilent: true}, "frozen")

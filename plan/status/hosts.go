@@ -48,6 +48,21 @@ func (j *judge) hosts() {
 	}
 }
 
+// missingRules adds a note about firewall rules that another program has deleted. The repair timer
+// restores them, but until then they may explain other findings.
+func (j *judge) missingRules() {
+	var hosts []string
+	for item := range model.ChangesOf[resource.FirewallRule](j.Items) {
+		if !slices.Contains(hosts, item.Step.Host) && slices.ContainsFunc(item.Change.Reasons, func(r resource.Reason) bool { return r.Cause == resource.Drift }) {
+			hosts = append(hosts, item.Step.Host)
+		}
+	}
+	if len(hosts) > 0 {
+		j.doc.Notes = append(j.doc.Notes, fmt.Sprintf("kinstall's firewall rules are missing on %s, for example after a firewall reload, so connections may fail. "+
+			"If kinstall-repair.timer does not restore them within a minute, run `kinstall apply %s`", someHosts(hosts), j.file))
+	}
+}
+
 // unreachableHint points at the machine, and not at the workstation's network, if the cluster can't
 // reach the host either.
 func (j *judge) unreachableHint(host string, err error) string {
