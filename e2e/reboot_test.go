@@ -165,12 +165,17 @@ func TestAvailabilityReboot(t *testing.T) {
 			w.ssh(t, "huashan", "AFTER=true\n"+offerUpdates)
 			w.ssh(t, "hengshan", "AFTER='touch /run/reboot-required'\n"+offerUpdates)
 			flags := []string{"-upgrade-packages", "-if-required", "-limit", "huashan,hengshan"}
+			explained := false
 			if err := w.rebootWatching(t, func(kinstall *exec.Cmd, e rebootEvent) {
+				explained = explained || e.Text == "hengshan reboots after the upgrade: /run/reboot-required exists"
 				if e.Text == "waiting for the host to come back" {
 					_ = kinstall.Process.Kill()
 				}
 			}, flags...); err == nil {
 				t.Fatal("the run was not killed")
+			}
+			if !explained {
+				t.Error("the run did not say why hengshan reboots")
 			}
 			eventually(t, 2*time.Minute, "hengshan is back", func() string {
 				if id, err := w.lab.SSH(t.Context(), "hengshan", "cat /proc/sys/kernel/random/boot_id").Output(); err != nil || strings.TrimSpace(string(id)) == bootIDs["hengshan"] {

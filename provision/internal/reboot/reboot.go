@@ -2,6 +2,7 @@
 package reboot
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -181,9 +182,11 @@ func (ap *Appliers) prepareReboot(ctx context.Context, t *step.Task, r resource.
 			return false, err
 		}
 		// If the answer is unknown, reboot: the host is drained, and may run outdated code.
-		if found, err := facts.Reboot(); err != nil || found.Required == "" && found.Unknown == "" {
+		found, err := facts.Reboot()
+		if err != nil || found.Required == "" && found.Unknown == "" {
 			return false, err
 		}
+		ap.Fleet.Options.Log(t.Step.Host + " reboots after the upgrade: " + cmp.Or(found.Required, "could not check whether it needs to: "+found.Unknown))
 	}
 	if ap.withdraws(t) { // also in a resumed run, because pods may have returned to the node
 		rollout = *t.Step.Rollout
