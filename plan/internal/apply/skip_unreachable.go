@@ -283,7 +283,8 @@ func (d *Delta) unupgradedAPIServer(item model.Item) string {
 }
 
 // postponeDependents also postpones every step that depends on a postponed step. A service and the
-// files of its rolling update are always postponed together.
+// files of its rolling update are always postponed together. So are running services that share a
+// changed file, such as an API server and its etcd proxy.
 //
 // A health check is postponed only if it depends on a postponed creation or on another postponed
 // health check. If only an update is postponed, the resource exists and can still be checked.
@@ -324,6 +325,11 @@ func (d *Delta) postponeDependents(reasons map[model.StepID]postponement) {
 				more = hold(turn.Step, because) || more
 				for _, part := range turn.Parts {
 					more = hold(part, because) || more
+				}
+				for _, input := range model.InputSteps(item.Step.Host, resource.InputsOf(item.Step.Resource)) {
+					if writer := turns[input]; writer != nil && !writer.Down {
+						more = hold(writer.Step, because) || more
+					}
 				}
 			}
 		}

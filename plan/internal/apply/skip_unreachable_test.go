@@ -132,6 +132,23 @@ func TestSkipUnreachableControlPlaneNode(t *testing.T) {
 	})
 }
 
+// An API server must restart after its etcd proxy reloads, so the reload is postponed with that
+// restart. A proxy that is down still starts.
+func TestSkipPostponesServicesThatShareAFile(t *testing.T) {
+	plantest.Story(t, func(rt *rapid.T) {
+		w, d := plantest.SimulatedCluster(t, rt)
+		p := plantest.CompileWith(t, plantest.LoadDraft(t, d), plantest.ModelCA())
+		w.PowerCut("master-1")
+		for _, host := range []string{"master-0", "master-2"} {
+			delete(w.Host(host).Files, layout.EtcdProxyCert)
+		}
+		w.Host("master-2").Processes[layout.EtcdProxyUnit].Running = false
+		if diff := cmp.Diff([]string{"master-2"}, changedHosts(p.SkipUnreachable().Diff(w.Observe(p)))); diff != "" {
+			rt.Errorf("changed (-want +got):\n%s", diff)
+		}
+	})
+}
+
 // A service's files are recorded in the state file only after the service has passed its health
 // check with them. If the service's update is postponed, its files are therefore not recorded, even
 // if they are already written.
