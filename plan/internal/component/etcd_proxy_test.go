@@ -60,6 +60,20 @@ func TestEtcdProxyChanges(t *testing.T) {
 	}
 }
 
+// A restored file does not restart the API server, so a reload would end its failover.
+func TestEtcdProxyRestartsAfterDrift(t *testing.T) {
+	p := plantest.CompileWith(t, plantest.Load(t, "lab"), plantest.ModelCA())
+	w := plantest.NewWorld(t, plantest.ModelCA())
+	w.Install(p)
+	w.Write("wudang", layout.EtcdProxyConfig, []byte("edited"), resource.Ownership{Mode: 0o644, Owner: "root", Group: "root"})
+	w.Start("wudang", layout.EtcdProxyUnit, false, []string{layout.EtcdProxyConfig})
+	items := model.ItemsByID(p.Diff(w.Observe(p)).Items)
+	proxy := items[plan.NewStepID("wudang", layout.UnitID(layout.EtcdProxyUnit))].Change
+	if server := items[model.ServerStep("wudang")].Change; proxy.Action != resource.Restart || server.Changes() {
+		t.Errorf("the proxy gets %s and the API server %s, want only a restart of the proxy", proxy.Action, server.Action)
+	}
+}
+
 // kinstall's renew deadline would be invalid with a shorter Lease of the user's.
 func TestLeaseDurationsYieldToTheUser(t *testing.T) {
 	inv := plantest.Load(t, "lab")

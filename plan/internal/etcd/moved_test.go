@@ -116,6 +116,11 @@ func expectNoWaitForPeers(t *testing.T, d *plan.Delta) {
 			t.Errorf("%s is replaced with its kubelet: %t", item.Step.ID(), pod.WithKubelet)
 		}
 	}
+	for item, unit := range model.ChangesOf[resource.Unit](d.Items) {
+		if unit.Name == layout.EtcdProxyUnit && item.Change.Action == resource.Reload {
+			t.Errorf("%s only reloads, so its old process keeps the connections to the old addresses", item.Step.ID())
+		}
+	}
 	plantest.Ordered(t, d)
 	plantest.KeepsPhases(t, d, d.Graph())
 }

@@ -77,6 +77,7 @@ func Schedule(v model.View, items []model.Item, o Options) ([]Turn, []model.Prob
 	u.APIDown = u.APIDown || u.apiServersMoved()
 	u.adjustKubeletRollouts()
 	u.replaceAPIServersWithKubelets()
+	u.restartEtcdProxies()
 	turns := u.findTurns()
 	return turns, u.checkExternalNetwork(turns)
 }
