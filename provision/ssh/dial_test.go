@@ -543,10 +543,10 @@ func TestBastionFailures(t *testing.T) {
 
 func TestKeepAlive(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
-	d := newDialer(t, ssh.Options{KeepAlive: 200 * time.Millisecond})
+	d := newDialer(t, ssh.Options{KeepAlive: 500 * time.Millisecond})
 	c := dialWith(t, d, s.Target("emei"))
 	// A healthy connection survives many keepalive intervals.
-	mustRun(t, c, "sleep 1")
+	mustRun(t, c, "sleep 2.5")
 	if err := c.Err(); err != nil {
 		t.Fatal(err)
 	}

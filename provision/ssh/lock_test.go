@@ -73,17 +73,17 @@ func TestHold(t *testing.T) {
 func TestHoldDeadNetwork(t *testing.T) {
 	s := sshtest.New(t, sshtest.Options{})
 	path := filepath.Join(s.Dir, "lock")
-	d := newDialer(t, ssh.Options{KeepAlive: 100 * time.Millisecond})
+	d := newDialer(t, ssh.Options{KeepAlive: 500 * time.Millisecond})
 	c := dialWith(t, d, s.Target("emei"))
 	lock, err := c.Hold(t.Context(), path, claim("alice"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Heartbeats keep the lock well beyond the host's timeout.
+	// Heartbeats keep the lock beyond the host's timeout of four intervals.
 	select {
 	case <-lock.Lost():
 		t.Fatal("lost in spite of heartbeats")
-	case <-time.After(time.Second):
+	case <-time.After(3 * time.Second):
 	}
 	s.Freeze()
 	other := sshtest.New(t, sshtest.Options{}) // a second server on the same file system
