@@ -19,6 +19,17 @@ func (s *sickWorld) repairs(t *testing.T) {
 	}
 	s.awaitNormal(t)
 
+	// The proxy runs with an edited file. A reload would leave its old process, which status reports.
+	s.ssh(t, host, "echo '# edited' >>/etc/haproxy/kinstall-etcd.cfg && systemctl restart kinstall-etcd-proxy")
+	s.awaitNormal(t)
+	if r := s.apply(t); !strings.Contains(oneLine(r.stdout), "unit kinstall-etcd-proxy.service restart:") {
+		t.Errorf("the plan does not restart the proxy: %s", r)
+	} else {
+		t.Log(r)
+	}
+	s.awaitNormal(t)
+	s.reports(t)
+
 	// A member that can't close its connections does not stop by itself.
 	const drop = " INPUT -p tcp --dport 2379 -j DROP"
 	s.ssh(t, host, "iptables -w -I"+drop)
