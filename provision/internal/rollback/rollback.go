@@ -134,7 +134,9 @@ func RestartScripts(item plan.Item) (first, then string) {
 		return "", ""
 	}
 	verb := "restart"
-	if item.Change.Action == resource.Reload {
+	// After a rollback, the API server does not restart. A reload would therefore leave its connections
+	// with the etcd proxy's old process, which checks no members.
+	if item.Change.Action == resource.Reload && !isEtcdProxy(item.Step) {
 		verb = "reload-or-restart"
 	}
 	script := service.StopControlPlaneScript(item.Step, "") + service.RestartScript(u.Name, verb, u.Docker == nil, service.DaemonReload)
@@ -142,6 +144,10 @@ func RestartScripts(item plan.Item) (first, then string) {
 		script += service.StartContainers
 	}
 	return "", script
+}
+
+func isEtcdProxy(s *plan.Step) bool {
+	return slices.ContainsFunc(s.Rollout.After, func(c resource.Check) bool { return c.Kind == resource.CheckEtcdProxy })
 }
 
 //go:embed restore.sh
