@@ -283,15 +283,15 @@ func (d *Delta) unupgradedAPIServer(item model.Item) string {
 }
 
 // postponeDependents also postpones every step that depends on a postponed step. A service and the
-// files of its rolling update are always postponed together. So are running services that share a
-// changed file, such as an API server and its etcd proxy.
+// files of its rolling update are always postponed together. The reload of an etcd proxy is
+// postponed with its API server's restart.
 //
 // A health check is postponed only if it depends on a postponed creation or on another postponed
 // health check. If only an update is postponed, the resource exists and can still be checked.
 func (d *Delta) postponeDependents(reasons map[model.StepID]postponement) {
-	turns, created := map[model.StepID]*rolling.Turn{}, map[model.StepID]bool{}
+	turns, actions := map[model.StepID]*rolling.Turn{}, map[model.StepID]resource.Action{}
 	for _, item := range d.Items {
-		created[item.Step.ID()] = item.Change.Action == resource.Create
+		actions[item.Step.ID()] = item.Change.Action
 	}
 	for i := range d.Turns {
 		turns[d.Turns[i].Step] = &d.Turns[i]
@@ -316,7 +316,7 @@ func (d *Delta) postponeDependents(reasons map[model.StepID]postponement) {
 			id := item.Step.ID()
 			_, isGate := item.Step.Resource.(resource.Gate)
 			for _, before := range item.Step.After {
-				if because, waits := reasons[before]; waits && (!isGate || created[before] || before.Kind() == resource.KindGate) {
+				if because, waits := reasons[before]; waits && (!isGate || actions[before] == resource.Create || before.Kind() == resource.KindGate) {
 					more = hold(id, because) || more
 				}
 			}
@@ -326,10 +326,9 @@ func (d *Delta) postponeDependents(reasons map[model.StepID]postponement) {
 				for _, part := range turn.Parts {
 					more = hold(part, because) || more
 				}
-				for _, input := range model.InputSteps(item.Step.Host, resource.InputsOf(item.Step.Resource)) {
-					if writer := turns[input]; writer != nil && !writer.Down {
-						more = hold(writer.Step, because) || more
-					}
+				proxy := model.NewStepID(item.Step.Host, layout.UnitID(layout.EtcdProxyUnit))
+				if id == model.ServerStep(item.Step.Host) && actions[proxy] == resource.Reload {
+					more = hold(proxy, because) || more
 				}
 			}
 		}

@@ -134,7 +134,7 @@ func TestSkipUnreachableControlPlaneNode(t *testing.T) {
 
 // An API server must restart after its etcd proxy reloads, so the reload is postponed with that
 // restart. A proxy that is down still starts.
-func TestSkipPostponesServicesThatShareAFile(t *testing.T) {
+func TestSkipPostponesReloadOfEtcdProxy(t *testing.T) {
 	plantest.Story(t, func(rt *rapid.T) {
 		w, d := plantest.SimulatedCluster(t, rt)
 		p := plantest.CompileWith(t, plantest.LoadDraft(t, d), plantest.ModelCA())
@@ -145,6 +145,21 @@ func TestSkipPostponesServicesThatShareAFile(t *testing.T) {
 		w.Host("master-2").Processes[layout.EtcdProxyUnit].Running = false
 		if diff := cmp.Diff([]string{"master-2"}, changedHosts(p.SkipUnreachable().Diff(w.Observe(p)))); diff != "" {
 			rt.Errorf("changed (-want +got):\n%s", diff)
+		}
+	})
+}
+
+// The reload is also postponed if the plan changes none of the proxy's files.
+func TestSkipPostponesReloadOfStaleEtcdProxy(t *testing.T) {
+	plantest.Story(t, func(rt *rapid.T) {
+		w, d := plantest.SimulatedCluster(t, rt)
+		w.Start("master-0", layout.EtcdProxyUnit, false, []string{layout.EtcdProxyConfig})
+		w.Put("master-0", layout.EtcdProxyConfig, w.Host("master-0").Files[layout.EtcdProxyConfig])
+		w.PowerCut("master-1")
+		d.Args["api_server"] = "3"
+		p := plantest.CompileWith(t, plantest.LoadDraft(t, d), plantest.ModelCA())
+		if changed := changedHosts(p.SkipUnreachable().Diff(w.Observe(p))); len(changed) > 0 {
+			rt.Errorf("%v change, but the restarts of their API servers are postponed", changed)
 		}
 	})
 }
