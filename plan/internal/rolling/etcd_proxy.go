@@ -29,5 +29,8 @@ func (u updates) restartEtcdProxies() {
 				item.Change.Reasons[i].Text = "restart: " + cause
 			}
 		}
+		if !u.restartsTogether(item) {
+			item.Change.Reasons = append(item.Change.Reasons, resource.Reason{Cause: resource.Follows, Text: "the API server's writes in progress fail"})
+		}
 	}
 }
