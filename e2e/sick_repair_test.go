@@ -22,10 +22,8 @@ func (s *sickWorld) repairs(t *testing.T) {
 	// The proxy runs with an edited file. A reload would leave its old process, which status reports.
 	s.ssh(t, host, "echo '# edited' >>/etc/haproxy/kinstall-etcd.cfg && systemctl restart kinstall-etcd-proxy")
 	s.awaitNormal(t)
-	if r := s.apply(t); !strings.Contains(oneLine(r.stdout), "unit kinstall-etcd-proxy.service restart:") {
+	if r := s.apply(t); !strings.Contains(oneLine(r.stdout), "restarts: kinstall-etcd-proxy.service on "+host) {
 		t.Errorf("the plan does not restart the proxy: %s", r)
-	} else {
-		t.Log(r)
 	}
 	s.awaitNormal(t)
 	s.reports(t)

@@ -73,7 +73,7 @@ func TestEtcdProxyRestartsAfterDrift(t *testing.T) {
 	if server := items[model.ServerStep("wudang")].Change; proxy.Action != resource.Restart || server.Changes() {
 		t.Errorf("the proxy gets %s and the API server %s, want only a restart of the proxy", proxy.Action, server.Action)
 	}
-	plantest.ContainsInOrder(t, fmt.Sprint(proxy.Reasons), "restart: ", "writes in progress fail")
+	plantest.ContainsInOrder(t, fmt.Sprint(proxy.Reasons), "restart: ", "fails the API server's writes in progress")
 }
 
 // kinstall's renew deadline would be invalid with a shorter Lease of the user's.

@@ -24,13 +24,14 @@ func (u updates) restartEtcdProxies() {
 			continue
 		}
 		item.Change.Action = resource.Restart
+		effect := "; this fails the API server's writes in progress"
+		if u.restartsTogether(item) {
+			effect = "" // the API is down anyway
+		}
 		for i, reason := range item.Change.Reasons {
 			if cause, ok := strings.CutPrefix(reason.Text, "reload: "); ok {
-				item.Change.Reasons[i].Text = "restart: " + cause
+				item.Change.Reasons[i].Text = "restart: " + cause + effect
 			}
-		}
-		if !u.restartsTogether(item) {
-			item.Change.Reasons = append(item.Change.Reasons, resource.Reason{Cause: resource.Follows, Text: "the API server's writes in progress fail"})
 		}
 	}
 }
