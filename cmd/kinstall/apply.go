@@ -101,11 +101,7 @@ func (a *app) apply(c *cli.Context) error {
 	if err := a.showBeforeApply(c, approved, s); err != nil {
 		return err
 	}
-	commandLine := fmt.Sprintf("kinstall apply %s", file)
-	if approved != nil {
-		commandLine = approved.planCommandLine() // -skip-unreachable cannot be added to a saved plan, so suggest a new plan
-	}
-	if err := blockingError(commandLine, s.Delta); err != nil {
+	if err := blockingError(approved, s.Delta); err != nil {
 		return err
 	}
 	if s.Delta.Summary().Changes() == 0 {

@@ -126,16 +126,19 @@ func incomplete(d *plan.Delta) error {
 }
 
 // blockingError returns an error if problems or unreachable hosts prevent the apply, and otherwise
-// nil. If at least one host is reachable, the error's hint suggests running commandLine with
-// -skip-unreachable.
-func blockingError(commandLine string, d *plan.Delta) error {
+// nil. If at least one host is reachable, the error's hint suggests -skip-unreachable. The argument
+// approved is nil unless the command applies a saved plan.
+func blockingError(approved *approvedPlan, d *plan.Delta) error {
 	if n := len(d.Problems); n > 0 {
 		return &exit.Error{Code: problemCode(d), Err: fmt.Errorf("%s the plan, nothing was changed", pluralWithVerb(n, "problem", "blocks", "block"))}
 	}
 	if d.Blocked() {
 		err := &exit.Error{Code: exit.Unreachable, Err: fmt.Errorf("%s unreachable, nothing was changed", isOrAre(len(d.Unreachable), "host"))}
 		if len(d.Unreachable) < len(d.Plan.Hosts()) {
-			err.Advice = fmt.Sprintf("to continue without the unreachable hosts: %s -skip-unreachable", commandLine)
+			err.Advice = "to continue without the unreachable hosts, run the same command with -skip-unreachable"
+			if approved != nil { // the flag can't be added to a saved plan, so suggest a new plan
+				err.Advice = fmt.Sprintf("to continue without the unreachable hosts: %s -skip-unreachable", approved.planCommandLine())
+			}
 		}
 		return err
 	}

@@ -76,7 +76,7 @@ func (a *app) reboot(c *cli.Context) error {
 		return err
 	}
 	defer s.close()
-	blocked := blockingError("kinstall reboot "+r.File, s.Delta)
+	blocked := blockingError(nil, s.Delta)
 	if blocked == nil && len(s.Delta.Items) == 0 && !c.Bool("json") {
 		return a.printNoReboots(s.Delta)
 	}

@@ -127,7 +127,7 @@ func (a *app) reset(c *cli.Context) error {
 	if err := a.showBeforeApply(c, nil, s); err != nil {
 		return err
 	}
-	if err := blockingError("kinstall reset "+r.File, s.Delta); err != nil {
+	if err := blockingError(nil, s.Delta); err != nil {
 		return err
 	}
 	if s.Delta.Summary().Changes() == 0 && !c.Bool("json") {

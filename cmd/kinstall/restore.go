@@ -148,7 +148,7 @@ func (a *app) restore(c *cli.Context) error {
 	if err := a.printPlan(c, format, render.NewDocument(s.Delta)); err != nil {
 		return err
 	}
-	if err := blockingError(fmt.Sprintf("kinstall restore %s", strings.Join(args, " ")), s.Delta); err != nil {
+	if err := blockingError(nil, s.Delta); err != nil {
 		return err
 	}
 	fmt.Fprint(a.Out, "\n"+a.dataLossText(inv, backup))

@@ -149,7 +149,7 @@ func (a *app) rotateStage(c *cli.Context, r request, ca string, s *survey) (last
 		return false, &exit.Error{Code: exit.Unreachable, Err: fmt.Errorf("%s unreachable, nothing was changed", isOrAre(n, "host")),
 			Advice: "a host that misses a stage can no longer communicate with the cluster: start the host, or remove it from the inventory and apply; then run this command again"}
 	}
-	if err := blockingError("", s.Delta); err != nil {
+	if err := blockingError(nil, s.Delta); err != nil {
 		return false, err
 	}
 	outdated, err := s.Fleet.Outdated(c.Context, ca, stage)

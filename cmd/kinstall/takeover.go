@@ -68,7 +68,7 @@ func (a *app) endTakeover(c *cli.Context, end plan.TakeoverEnd) error {
 	if n := len(d.Unreachable); n > 0 {
 		return &exit.Error{Code: exit.Unreachable, Err: fmt.Errorf("%s unreachable, nothing was changed", english.Agree(n, "host is", "hosts are")), Advice: command + " needs all hosts"}
 	}
-	if err := blockingError(command, d); err != nil || c.Bool("dry-run") {
+	if err := blockingError(nil, d); err != nil || c.Bool("dry-run") {
 		return err
 	}
 	question, done := "\nReturn the cluster to kubeadm? Only 'yes' is accepted: ", "kubeadm manages the cluster again. To repeat the takeover: kinstall apply "+r.File+"\n"
