@@ -19,11 +19,13 @@ const CodeRenewalPostponed = "renewal-postponed"
 // renewal are among the postponed changes.
 func (d *Delta) postponedRenewals() []model.HealthFinding {
 	var expiries []time.Time
+	requested := false
 	for _, l := range d.Later {
 		c, ok := l.Item.Step.Resource.(resource.Certificate)
 		if !ok || !slices.ContainsFunc(l.Item.Change.Reasons, func(r resource.Reason) bool { return r.Cause == resource.Expiry }) {
 			continue
 		}
+		requested = requested || slices.Contains(l.Item.Change.Reasons, resource.RenewedOnRequest)
 		file, _ := d.Observed.Facts(l.Item.Step.Host).File(c.Path)
 		if certificate, err := resource.ParseCertificate(file.Content); err == nil {
 			expiries = append(expiries, certificate.NotAfter)
@@ -33,11 +35,16 @@ func (d *Delta) postponedRenewals() []model.HealthFinding {
 		return nil
 	}
 	missing := d.Skipped()
-	return []model.HealthFinding{{
+	finding := model.HealthFinding{
 		Code: CodeRenewalPostponed, Host: model.Cluster,
 		Summary: fmt.Sprintf("%s can't be renewed without %s: the outage begins at %s", english.Count(len(expiries), "certificate"),
 			model.Enumerate(missing), slices.MinFunc(expiries, time.Time.Compare).UTC().Format("2006-01-02 15:04 MST")),
 		Hint: fmt.Sprintf("make %s reachable, and apply. If a machine is permanently lost, remove its host block and run `kinstall apply %s -forget %s` before that time",
 			model.Enumerate(missing), model.ShellWord(d.Plan.Inventory.Path), strings.Join(missing, ",")),
-	}}
+	}
+	if requested {
+		finding.Summary = fmt.Sprintf("%s can't be renewed without %s", english.Count(len(expiries), "certificate"), model.Enumerate(missing))
+		finding.Hint = fmt.Sprintf("make %s reachable, and apply with -renew-now again. An ordinary apply renews only the certificates that are due", model.Enumerate(missing))
+	}
+	return []model.HealthFinding{finding}
 }

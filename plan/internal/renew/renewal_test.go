@@ -127,6 +127,20 @@ func TestRenewalsOnly(t *testing.T) {
 	}
 }
 
+// An ordinary apply would not finish the renewal, so the hint must not suggest one.
+func TestPostponedRenewNow(t *testing.T) {
+	p := plantest.CompileWith(t, plantest.Load(t, "lab"), plantest.ModelCA())
+	w := plantest.NewWorld(t, plantest.ModelCA())
+	w.Install(p)
+	w.PowerCut("emei")
+	p = p.RenewNow().SkipUnreachable()
+	var text string
+	for _, f := range p.Diff(w.Observe(p)).Health {
+		text += f.Summary + "; " + f.Hint + "\n"
+	}
+	plantest.ContainsInOrder(t, text, "can't be renewed without emei;", "with -renew-now again")
+}
+
 func TestRenewNow(t *testing.T) {
 	a := plantest.NewCA(t)
 	p := plantest.LabWith(t, a)
