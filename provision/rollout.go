@@ -84,7 +84,7 @@ func (r *run) endTurn(n *graphNode, c rollout.Command) {
 		switch c.Stands {
 		case rollout.PutBack:
 			parts = RolledBack
-			err = &RolledBackError{Cause: err}
+			err = &RolledBackError{Cause: err, Unchecked: n.turn.before.Omitted(*member.Step.Rollout)}
 		case rollout.Unrecorded:
 			parts = Finished
 		case rollout.Unrestored:
@@ -144,10 +144,18 @@ func (e *GroupStoppedError) Error() string {
 func (e *GroupStoppedError) Unwrap() error { return e.cause }
 
 // RolledBackError reports that a change failed and was rolled back, and that the previous version
-// is healthy.
-type RolledBackError struct{ Cause error }
+// runs.
+type RolledBackError struct {
+	Cause error
+	// Unchecked describes the health checks that the previous version did not pass before the change.
+	// The rollback omits them. If there are none, the previous version is healthy.
+	Unchecked string
+}
 
 func (e *RolledBackError) Error() string {
+	if e.Unchecked != "" {
+		return e.Cause.Error() + "; the change was rolled back, and the previous version runs, but it failed this check before the change: " + e.Unchecked
+	}
 	return e.Cause.Error() + "; the change was rolled back, and the previous version is healthy"
 }
 

@@ -182,11 +182,12 @@ func printFailures(w io.Writer, paint func(style, text string) string, hide func
 	}
 }
 
-// allRolledBack reports whether at least one step failed and every failed step was rolled back.
+// allRolledBack reports whether at least one step failed and every failed step was rolled back to a
+// healthy version.
 func allRolledBack(report *provision.Report) bool {
 	for _, r := range report.Results {
 		var back *provision.RolledBackError
-		if r.Kind == provision.Failed && !errors.As(r.Err, &back) {
+		if r.Kind == provision.Failed && (!errors.As(r.Err, &back) || back.Unchecked != "") {
 			return false
 		}
 	}

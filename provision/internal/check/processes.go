@@ -58,13 +58,23 @@ func (p Processes) isNew(process resource.Process, identity string) bool {
 // dropped checks could fail even after a successful rollback: they may require the new version (for
 // example, a new port), or may test something that was already broken.
 func (p Processes) Rollback(r plan.Rollout) plan.Rollout {
-	if p.passing == nil {
-		return r
-	}
-	r.After = slices.DeleteFunc(slices.Clone(r.After), func(c resource.Check) bool {
-		return c.Kind != resource.CheckProcess && !p.passing[c]
-	})
+	r.After = slices.DeleteFunc(slices.Clone(r.After), p.omits)
 	return r
+}
+
+// Omitted describes the health checks that Rollback drops.
+func (p Processes) Omitted(r plan.Rollout) string {
+	var texts []string
+	for _, c := range r.After {
+		if p.omits(c) {
+			texts = append(texts, c.Text)
+		}
+	}
+	return strings.Join(texts, "; ")
+}
+
+func (p Processes) omits(c resource.Check) bool {
+	return p.passing != nil && c.Kind != resource.CheckProcess && !p.passing[c]
 }
 
 // previous reports whether s still describes the static pod from before the change. This

@@ -13,11 +13,14 @@ import (
 // the process is running is always required.
 func TestChecksOfARollback(t *testing.T) {
 	runs := resource.Check{Kind: resource.CheckProcess, Process: resource.Process{Host: "emei", Unit: "nginx.service"}}
-	held, newPort := resource.Check{Kind: resource.CheckHealthz, URL: "http://127.0.0.1:1/"}, resource.Check{Kind: resource.CheckEndpoint, Host: "emei"}
+	held, newPort := resource.Check{Kind: resource.CheckHealthz, URL: "http://127.0.0.1:1/"}, resource.Check{Kind: resource.CheckEndpoint, Host: "emei", Text: "the new port answers"}
 	r := plan.Rollout{After: []resource.Check{runs, held, newPort}}
 	before := Processes{passing: map[resource.Check]bool{runs: true, held: true, newPort: false}}
 	if diff := cmp.Diff([]resource.Check{runs, held}, before.Rollback(r).After); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
+	}
+	if got := before.Omitted(r); got != newPort.Text || AnyProcesses.Omitted(r) != "" {
+		t.Errorf("the omitted checks are %q, and %q if none ran before", got, AnyProcesses.Omitted(r))
 	}
 	before.passing[runs] = false
 	if diff := cmp.Diff([]resource.Check{runs, held}, before.Rollback(r).After); diff != "" {
