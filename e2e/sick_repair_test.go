@@ -19,14 +19,23 @@ func (s *sickWorld) repairs(t *testing.T) {
 	}
 	s.awaitNormal(t)
 
-	// The proxy runs with an edited file. A reload would leave its old process, which status reports.
-	s.ssh(t, host, "echo '# edited' >>/etc/haproxy/kinstall-etcd.cfg && systemctl restart kinstall-etcd-proxy")
-	s.awaitNormal(t)
-	if r := s.apply(t); !strings.Contains(oneLine(r.stdout), "restarts: kinstall-etcd-proxy.service on "+host) {
-		t.Errorf("the plan does not restart the proxy: %s", r)
+	// The proxy runs with an edited file. Apply must leave no old process, which status would report.
+	for _, verb := range []string{"restart", "reload"} {
+		s.ssh(t, host, "echo '# edited' >>/etc/haproxy/kinstall-etcd.cfg && systemctl "+verb+" kinstall-etcd-proxy")
+		s.awaitNormal(t)
+		if r := s.apply(t); !strings.Contains(oneLine(r.stdout), "restarts: kinstall-etcd-proxy.service on "+host) {
+			t.Errorf("after a %s, the plan does not restart the proxy: %s", verb, r)
+		}
+		s.awaitNormal(t)
+		s.reports(t)
 	}
+
+	// The API server still works, because it keeps its connections.
+	const reject = " OUTPUT -p tcp --dport 2379 --syn -m owner --uid-owner haproxy -j REJECT"
+	s.ssh(t, s.servers[1], "iptables -w -I"+reject)
+	s.reports(t, "its etcd proxy finds no ready member")
+	s.ssh(t, s.servers[1], "iptables -w -D"+reject)
 	s.awaitNormal(t)
-	s.reports(t)
 
 	// A member that can't close its connections does not stop by itself.
 	const drop = " INPUT -p tcp --dport 2379 -j DROP"

@@ -155,9 +155,15 @@ func (j *judge) serverTrouble(host string) (trouble, bool) {
 	return j.blame(host, apiServer)
 }
 
-// reloadedProxies reports the API servers that use a process of the etcd proxy that runs no checks.
-func (j *judge) reloadedProxies() {
+// etcdProxies reports the etcd proxies that would not fail over.
+func (j *judge) etcdProxies() {
 	for _, host := range j.Plan.Hosts() {
+		unready, _ := j.Observed.Facts(host).Condition(health.UnreadyProxyQuery.Name)
+		proxy, _ := j.Observed.Facts(host).Unit(layout.EtcdProxyUnit)
+		if e := j.doc.Etcd; len(unready) > 0 && proxy.Age >= fact.Settling && e != nil && e.Leader != "" {
+			j.find(Warning, "etcd-proxy-unready", host, "its etcd proxy finds no ready member, although etcd has a leader",
+				"`journalctl -u "+layout.EtcdProxyUnit+"` on the host shows why. Fix that before you restart the proxy, because the API server may fail to reconnect")
+		}
 		if old, _ := j.Observed.Facts(host).Condition(health.OldProxiesQuery.Name); len(old) > 0 {
 			j.find(Warning, "etcd-proxy-reloaded", host, "its etcd proxy was reloaded, so its API server would keep using a failed member",
 				"unless an apply is unfinished, run `systemctl restart "+layout.EtcdProxyUnit+"` on the host. That fails the writes in progress")

@@ -103,6 +103,10 @@ func TestCauses(t *testing.T) {
 		}, "api-server-not-ready pod-network-skipped<0", "its etcd proxy hangs", false},
 		{"a reloaded etcd proxy", func(w *world) { w.put("master-2", fact.KindCondition, "old-etcd-proxies", []string{"7"}) },
 			"etcd-proxy-reloaded", "warning: master-2: its etcd proxy was reloaded", false},
+		{"an etcd proxy that finds no member", func(w *world) {
+			w.put("master-2", fact.KindCondition, "unready-etcd-proxy", []string{"unready"})
+			w.unit("master-2", "kinstall-etcd-proxy.service", fact.Unit{LoadState: "loaded", ActiveState: "active", MainPID: 7, Age: time.Hour})
+		}, "etcd-proxy-unready", "warning: master-2: its etcd proxy finds no ready member", false},
 		{"a flushed firewall", func(w *world) {
 			rule := resource.FirewallRule{Table: "filter", Chain: "FORWARD", Rule: []string{"-j", "ACCEPT"}}
 			for _, host := range []string{"master-1", "master-2", "master-3"} {

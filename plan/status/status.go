@@ -153,7 +153,7 @@ func NewWithout(d *plan.Delta, failed map[resource.Check]error, unread []string)
 		}
 		j.backups()
 		j.api()
-		j.reloadedProxies()
+		j.etcdProxies()
 		j.health()
 		j.silentKubelets()
 		j.nodes()

@@ -32,6 +32,11 @@ func hungDaemonsQuery(inv *inventory.Inventory) fact.Query {
 var OldProxiesQuery = fact.Query{Kind: fact.KindCondition, Name: "old-etcd-proxies",
 	Script: `read -r pid </run/kinstall-etcd-proxy/haproxy.pid && pgrep -P "$pid" -x haproxy | sed 1d`}
 
+// UnreadyProxyQuery prints a line if the etcd proxy answers, but no member passes its health check.
+var UnreadyProxyQuery = fact.Query{Kind: fact.KindCondition, Name: "unready-etcd-proxy", Args: []string{layout.EtcdProxySocket},
+	Script: `echo 'show stat' | timeout 2 socat -t 2 - "UNIX-CONNECT:$1" 2>/dev/null |
+	awk '/^kinstall-check-/ { checks++ } /^kinstall-check-.*L7OK,/ { ready++ } END { if (checks && !ready) print "unready" }'`}
+
 // daemons restarts each kubelet, kube-proxy and etcd proxy that runs, but does not work.
 func (j *judge) daemons() {
 	for _, host := range j.Plan.HostNames {
