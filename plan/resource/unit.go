@@ -197,36 +197,33 @@ func (u Unit) Diff(facts fact.Set) (Change, error) {
 // startMargin is the tolerance for comparing a process's start time with file timestamps.
 const startMargin = 100 * time.Millisecond
 
-// compareProcess checks that a running unit uses the current versions of its input files. If the
-// unit still has the process that kinstall started, only a reload can have loaded another version.
-// A reload leaves no trace, so a manually changed file that the unit can reload counts as loaded.
+// compareProcess checks that a running unit uses the current versions of its input files. That is
+// certain if the unit still has the process that kinstall started.
 //
 // After a crash, a reboot or a manual restart, the unit has a different process, which read the
 // files when it started. If a file was written after that start, or differs from the content that
 // kinstall wrote, the function sets the action to Restart or Reload.
 func (u Unit) compareProcess(change *Change, facts fact.Set, found fact.Unit, record fact.Record) error {
-	restarted := record.Started != "" && found.Started != "" && record.Started != found.Started
-	var stale []string
-	because := ""
-	for _, input := range u.Inputs {
-		if !restarted && !slices.Contains(u.ReloadOn, input.ID()) {
-			continue
+	if record.Started != "" && found.Started != "" && record.Started != found.Started {
+		var stale []string
+		because := ""
+		for _, input := range u.Inputs {
+			why, err := notAsStarted(input, facts, found.StartedTime)
+			if err != nil {
+				return err
+			}
+			if why != "" {
+				stale, because = append(stale, string(input.ID())), cmp.Or(because, why)
+			}
 		}
-		why, err := notAsStarted(input, facts, restarted, found.StartedTime)
-		if err != nil {
-			return err
+		if len(stale) > 0 {
+			change.Action = Restart
+			if u.reloadable(stale) {
+				change.Action = Reload
+			}
+			change.because(Drift, fmt.Sprintf("%s: %s", change.Action, because))
+			return nil
 		}
-		if why != "" {
-			stale, because = append(stale, string(input.ID())), cmp.Or(because, why)
-		}
-	}
-	if len(stale) > 0 {
-		change.Action = Restart
-		if u.reloadable(stale) {
-			change.Action = Reload
-		}
-		change.because(Drift, fmt.Sprintf("%s: %s", change.Action, because))
-		return nil
 	}
 	change.Record.Started = found.Started
 	if found.NeedDaemonReload {
@@ -239,29 +236,26 @@ func (u Unit) compareProcess(change *Change, facts fact.Set, found fact.Unit, re
 // notAsStarted checks whether a process that started at the given time may have read a wrong
 // version of one of the input's files. It returns the reason for that suspicion, or "" if all files
 // are correct and older than the process. The age of a file does not matter if another program has
-// rewritten the file with the desired settings, if the host has renewed a certificate, or if the
-// unit was not restarted.
-func notAsStarted(input Input, facts fact.Set, restarted bool, began time.Time) (string, error) {
+// rewritten the file with the desired settings, or if the host has renewed a certificate.
+func notAsStarted(input Input, facts fact.Set, began time.Time) (string, error) {
 	if c, ok := input.(Certificate); ok && c.renewed(facts) || rewritten(input, facts) {
 		return "", nil
 	}
 	record, _ := recorded(facts, input.ID())
 	for _, q := range input.Queries() {
-		written := record.Files[q.Name]
-		if q.Kind != fact.KindFile || written == "" && !restarted {
+		if q.Kind != fact.KindFile {
 			continue
 		}
 		file, err := facts.File(q.Name)
 		if err != nil {
 			return "", err
 		}
-		switch edited := file.SHA256 != "" && written != "" && file.SHA256 != written; {
+		written := record.Files[q.Name]
+		switch {
 		case !file.Exists || file.Type == "directory":
-		case edited && !restarted:
-			return fmt.Sprintf("may have loaded a manually changed %s", q.Name), nil
-		case edited:
+		case file.SHA256 != "" && written != "" && file.SHA256 != written:
 			return fmt.Sprintf("was started with a manually changed %s", q.Name), nil
-		case restarted && (file.MTime.After(began.Add(-startMargin)) || file.CTime.After(began.Add(-startMargin))):
+		case file.MTime.After(began.Add(-startMargin)) || file.CTime.After(began.Add(-startMargin)):
 			return fmt.Sprintf("was started before %s was written", q.Name), nil
 		}
 	}
