@@ -157,11 +157,15 @@ func (j *judge) serverTrouble(host string) (trouble, bool) {
 
 // etcdProxies reports the etcd proxies that would not fail over.
 func (j *judge) etcdProxies() {
+	// Otherwise a fault of etcd may explain why a proxy finds no ready member.
+	e := j.doc.Etcd
+	etcdWorks := e != nil && e.Leader != "" && len(e.Alarms) == 0 && j.Observed.SlowLeader() == "" &&
+		!slices.ContainsFunc(e.Members, func(m Member) bool { return !m.Healthy })
 	for _, host := range j.Plan.Hosts() {
 		unready, _ := j.Observed.Facts(host).Condition(health.UnreadyProxyQuery.Name)
 		proxy, _ := j.Observed.Facts(host).Unit(layout.EtcdProxyUnit)
-		if e := j.doc.Etcd; len(unready) > 0 && proxy.Age >= fact.Settling && e != nil && e.Leader != "" {
-			j.find(Warning, "etcd-proxy-unready", host, "its etcd proxy finds no ready member, although etcd has a leader",
+		if len(unready) > 0 && proxy.Age >= fact.Settling && etcdWorks {
+			j.find(Warning, "etcd-proxy-unready", host, "its etcd proxy finds no ready member, although etcd is healthy",
 				"`journalctl -u "+layout.EtcdProxyUnit+"` on the host shows why. Fix that before you restart the proxy, because the API server may fail to reconnect")
 		}
 		if old, _ := j.Observed.Facts(host).Condition(health.OldProxiesQuery.Name); len(old) > 0 {

@@ -107,6 +107,11 @@ func TestCauses(t *testing.T) {
 			w.put("master-2", fact.KindCondition, "unready-etcd-proxy", []string{"unready"})
 			w.unit("master-2", "kinstall-etcd-proxy.service", fact.Unit{LoadState: "loaded", ActiveState: "active", MainPID: 7, Age: time.Hour})
 		}, "etcd-proxy-unready", "warning: master-2: its etcd proxy finds no ready member", false},
+		{"a slow leader is no fault of the etcd proxy", func(w *world) {
+			slowLeader(w, fact.Vitals{EtcdSilent: true, APIErr: noEtcd}, fact.Vitals{APILatency: time.Millisecond})
+			w.put("master-2", fact.KindCondition, "unready-etcd-proxy", []string{"unready"})
+			w.unit("master-2", "kinstall-etcd-proxy.service", fact.Unit{LoadState: "loaded", ActiveState: "active", MainPID: 7, Age: time.Hour})
+		}, "etcd-member-down api-server-not-ready<0 pod-network-skipped<0", "→ if requests to the API fail", true},
 		{"a flushed firewall", func(w *world) {
 			rule := resource.FirewallRule{Table: "filter", Chain: "FORWARD", Rule: []string{"-j", "ACCEPT"}}
 			for _, host := range []string{"master-1", "master-2", "master-3"} {
