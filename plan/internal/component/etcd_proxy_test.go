@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/health"
 	"github.com/kinstall/kinstall/plan/internal/layout"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/plantest"
@@ -74,6 +76,27 @@ func TestEtcdProxyRestartsAfterDrift(t *testing.T) {
 		t.Errorf("the proxy gets %s and the API server %s, want only a restart of the proxy", proxy.Action, server.Action)
 	}
 	plantest.ContainsInOrder(t, fmt.Sprint(proxy.Reasons), "restart: ", "fails the API server's writes in progress")
+}
+
+// A reload keeps the process that kinstall started. An edit that was not loaded needs no restart.
+func TestEtcdProxyRestartsAfterReloadedEdit(t *testing.T) {
+	p := plantest.CompileWith(t, plantest.Load(t, "lab"), plantest.ModelCA())
+	w := plantest.NewWorld(t, plantest.ModelCA())
+	w.Install(p)
+	w.Write("wudang", layout.EtcdProxyConfig, []byte("edited"), resource.Ownership{Mode: 0o644, Owner: "root", Group: "root"})
+	for want, answer := range map[resource.Action][]string{resource.NoOp: nil, resource.Restart: {"loaded"}} {
+		observed := w.Observe(p)
+		for _, host := range []string{"wudang", "emei"} {
+			facts := observed.Hosts[host].Facts
+			facts.Put(fact.Key{Kind: fact.KindCondition, Name: health.LoadedProxyQuery.Name}, answer)
+		}
+		items := model.ItemsByID(p.Diff(observed).Items)
+		for host, want := range map[string]resource.Action{"wudang": want, "emei": resource.NoOp} {
+			if got := items[plan.NewStepID(host, layout.UnitID(layout.EtcdProxyUnit))].Change.Action; got != want {
+				t.Errorf("with the answer %q, the proxy of %s gets %s, want %s", answer, host, got, want)
+			}
+		}
+	}
 }
 
 // kinstall's renew deadline would be invalid with a shorter Lease of the user's.

@@ -42,7 +42,7 @@ func NodeQueries(inv *inventory.Inventory, h inventory.Host) []fact.Query {
 	}
 	queries := []fact.Query{{Kind: fact.KindCondition, Name: PodViewToolsQuery, Script: missingToolsScript}, hungDaemonsQuery(inv)}
 	if component.OnEtcdProxy(inv, h) {
-		queries = append(queries, OldProxiesQuery, UnreadyProxyQuery)
+		queries = append(queries, OldProxiesQuery, UnreadyProxyQuery, LoadedProxyQuery)
 	}
 	if component.RuntimeOf(inv).ChecksLayers {
 		queries = append(queries, fact.Query{Kind: fact.KindCondition, Name: LayersQuery, Script: missingLayersScript})
