@@ -41,7 +41,7 @@ var UnreadyProxyQuery = fact.Query{Kind: fact.KindCondition, Name: "unready-etcd
 // LoadedProxyQuery prints a line if the etcd proxy has loaded the configuration that is on disk. Each
 // start and reload rewrites the file with the certificate and its key.
 var LoadedProxyQuery = fact.Query{Kind: fact.KindCondition, Name: "loaded-etcd-proxy", Args: []string{layout.EtcdProxyPair, layout.EtcdProxyConfig},
-	Script: `if [ -e "$1" ] && ! [ "$2" -nt "$1" ]; then echo loaded; fi`}
+	Script: `if [ -e "$1" ] && [ -z "$(find "$2" -newer "$1" 2>&1)" ]; then echo loaded; fi`}
 
 // daemons restarts each kubelet, kube-proxy and etcd proxy that runs, but does not work.
 func (j *judge) daemons() {
