@@ -157,7 +157,7 @@ func (j *judge) serverTrouble(host string) (trouble, bool) {
 
 // etcdProxies reports the etcd proxies that would not fail over.
 func (j *judge) etcdProxies() {
-	// Otherwise a fault of etcd may explain why a proxy finds no ready member.
+	// A fault of etcd also fails the checks of a proxy, so blame the proxy only if etcd is healthy.
 	e := j.doc.Etcd
 	etcdWorks := e != nil && e.Leader != "" && len(e.Alarms) == 0 && j.Observed.SlowLeader() == "" &&
 		!slices.ContainsFunc(e.Members, func(m Member) bool { return !m.Healthy })

@@ -142,3 +142,6 @@ func IsPart(item Item, facts fact.Set) bool {
 	record.Content = item.Change.Record.Content // earlier versions did not record a certificate's public key
 	return !record.Equal(item.Change.Record) && !item.Change.Record.Empty()
 }
+
+// EtcdProxyRestartEffect ends the reason for a restart of an etcd proxy while the API is up.
+const EtcdProxyRestartEffect = "; this fails the API server's writes in progress"

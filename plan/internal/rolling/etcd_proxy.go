@@ -24,7 +24,7 @@ func (u updates) restartEtcdProxies() {
 			continue
 		}
 		item.Change.Action = resource.Restart
-		effect := "; this fails the API server's writes in progress"
+		effect := model.EtcdProxyRestartEffect
 		if u.restartsTogether(item) {
 			effect = "" // the API is down anyway
 		}
