@@ -277,8 +277,25 @@ func (w *World) api(inv *inventory.Inventory) bool {
 	return up > 0 && w.quorum()
 }
 
-func (w *World) ready(host string) bool {
-	return w.Runs(host, plan.KubeletUnit) && (w.Runs(host, "containerd.service") || w.Runs(host, "docker.service"))
+func (w *World) ready(inv *inventory.Inventory, host string) bool {
+	return w.Runs(host, plan.KubeletUnit) && (w.Runs(host, "containerd.service") || w.Runs(host, "docker.service")) && w.connected(inv, host)
+}
+
+// connected reports whether a node reaches the API: on its own host, through its own load balancer,
+// or through a powered host that answers at the endpoint.
+func (w *World) connected(inv *inventory.Inventory, node string) bool {
+	if inv.BalancesLocally() || slices.ContainsFunc(inv.With(inventory.RoleMaster), func(h *inventory.Host) bool { return h.Name == node }) {
+		return true
+	}
+	all, up := 0, 0
+	for _, h := range inv.Hosts {
+		if h.Address == inv.Cluster.Endpoint.Address || inv.VirtualAddress().IsValid() && inv.Balances(h.Name) {
+			if all++; !w.Host(h.Name).Down {
+				up++
+			}
+		}
+	}
+	return up > 0 || all == 0 // an endpoint outside the inventory never fails
 }
 
 var errNot = errors.New("does not hold")
@@ -317,7 +334,7 @@ func (w *World) holds(inv *inventory.Inventory, c resource.Check) bool {
 		if process == "" {
 			w.tb.Fatalf("nobody is known to answer at %s", c.URL)
 		}
-		return w.Runs(c.Host, process)
+		return w.Runs(c.Host, process) && w.connected(inv, c.Host)
 	case resource.CheckDocker:
 		return w.Runs(c.Host, "docker.service")
 	case resource.CheckContainerd:
@@ -336,7 +353,7 @@ func (w *World) holds(inv *inventory.Inventory, c resource.Check) bool {
 		}
 		return slices.ContainsFunc(inv.LoadBalancer.Hosts, func(host string) bool { return w.Runs(host, balancer.Unit) })
 	case resource.CheckNode:
-		return w.api(inv) && w.ready(c.Host)
+		return w.api(inv) && w.ready(inv, c.Host)
 	}
 	// All other checks pass. The caller checks processes itself, and the simulated network never
 	// fails.
@@ -397,7 +414,7 @@ func (w *World) Observe(p *plan.Plan) plan.Observed {
 				node.Kubelet = p.Version
 			}
 			node.Exists = w.registered[q.Name]
-			node.Ready = w.ready(q.Name)
+			node.Ready = w.ready(inv, q.Name)
 			observed.Cluster.Put(q.Key(), node)
 		case q.Kind == fact.KindObject:
 			live, ok := w.objects[q.Name]
