@@ -28,6 +28,7 @@ func TestReboot(t *testing.T) {
 		{name: "reboot-no-terminal", args: "reboot lab.hcl", code: exit.Failure},
 		{name: "reboot-bad-timeout", args: "reboot lab.hcl -yes -reboot-timeout=-1s", code: exit.Failure},
 		{name: "reboot-unreachable", args: "reboot lab.hcl -yes -limit huashan", setup: emeiIsDown, code: exit.Unreachable},
+		{name: "reboot-no-endpoint", args: "reboot lab.hcl -yes -limit huashan -skip-unreachable", setup: emeiIsDown, code: exit.Failure},
 		{name: "reboot-none-required", args: "reboot lab.hcl -yes -if-required"},
 		{name: "reboot-required", args: "reboot lab.hcl -dry-run -if-required", answers: required},
 		{name: "reboot-resumed", args: "reboot lab.hcl -yes", answers: interrupted, applies: true},

@@ -119,6 +119,10 @@ func (b *builder) item(h candidate, batch []string) model.Item {
 	if !r.Finish && len(b.missing) > 0 && servesCluster(inv, h.Host) {
 		b.Problems = append(b.Problems, model.Problem{Code: "reboot-unreachable", Host: h.Name, Summary: fmt.Sprintf("can't be rebooted while %s is unreachable", strings.Join(b.missing, " or ")),
 			Hint: "make all control-plane nodes, etcd members and load balancers reachable, or select only workers with -limit"})
+	} else if lost := b.LostEndpoint(); b.Plan.SkipsUnreachable && !r.Finish && len(lost) > 0 && h.IsNode() {
+		names := strings.Join(lost, " or ")
+		b.Problems = append(b.Problems, model.Problem{Code: "reboot-unreachable", Host: h.Name, Summary: fmt.Sprintf("can't be rebooted while %s is unreachable", names),
+			Hint: "make " + names + " reachable, so that workers can connect to the API"})
 	}
 	b.checkDrain(rollout.Evacuate)
 	change, _ := r.Diff(fact.Set{}) // a reboot's Diff reads no facts and can't fail
