@@ -18,9 +18,10 @@ var UnreadyProxyQuery = fact.Query{Kind: fact.KindCondition, Name: "unready-etcd
 	awk '/^kinstall-check-/ { checks++ } /^kinstall-check-.*L7OK,/ { ready++ } END { if (checks && !ready) print "unready" }'`}
 
 // LoadedProxyQuery prints a line if the etcd proxy has loaded the configuration that is on disk. Each
-// start and reload rewrites layout.EtcdProxyPair, so that file is then the newer one.
+// start and reload rewrites layout.EtcdProxyPair, so that file is then the newer one. The reload of an
+// invalid configuration rewrites it too, but loads nothing.
 var LoadedProxyQuery = fact.Query{Kind: fact.KindCondition, Name: "loaded-etcd-proxy", Args: []string{layout.EtcdProxyPair, layout.EtcdProxyConfig},
-	Script: `if [ -e "$1" ] && [ -z "$(find "$2" -newer "$1" 2>&1)" ]; then echo loaded; fi`}
+	Script: `if [ -e "$1" ] && [ -z "$(find "$2" -newer "$1" 2>&1)" ] && /usr/sbin/haproxy -c -q -f "$2" >/dev/null 2>&1; then echo loaded; fi`}
 
 // restartEditedProxy restarts an etcd proxy that was reloaded with an edited configuration. Restoring
 // the file would not be enough, and a reload would leave the API server's connections behind.
