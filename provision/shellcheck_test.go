@@ -43,7 +43,7 @@ func TestShellcheck(t *testing.T) {
 	}
 	for i, p := range examplePlans(t) {
 		for j, host := range p.Hosts() {
-			queries := p.Queries(host)
+			queries := p.SkipUnreachable().Queries(host)
 			if i+j == 0 {
 				script, err := probe.Script(queries, "10.0.0.1")
 				if err != nil {

@@ -44,7 +44,7 @@ func hostQueries(p *model.Index, h inventory.Host) [][]fact.Query {
 		preflight.NetworkQueries(p, h), preflight.RuntimeQueries(p.Inventory, h), preflight.ConditionQueries(p, h), etcd.MemberQueries(p, h),
 		settings.HostQueries(p.Inventory, h),
 		keys.EncryptionQueries(h), preflight.NginxQueries(p.Inventory, h), health.PodViewQueries(p.Inventory, h), health.NodeQueries(p.Inventory, h),
-		etcd.BackupQueries(p.Inventory, h),
+		etcd.BackupQueries(p.Inventory, h), endpointQueries(p, h),
 	}
 }
 

@@ -249,47 +249,6 @@ func (d *Delta) unreachableHostOf(c resource.Check) string {
 	return ""
 }
 
-// postponeWithoutEndpoint postpones the steps that can't succeed if the API endpoint's hosts are
-// unreachable: the endpoint's health check, and the steps that need a worker to reach the API.
-func (d *Delta) postponeWithoutEndpoint(reasons map[model.StepID]postponement) {
-	lost := d.LostEndpoint()
-	if len(lost) == 0 {
-		return
-	}
-	root := "the API endpoint on " + strings.Join(lost, " or ")
-	items := model.ItemsByID(d.Items)
-	isEndpoint := func(id model.StepID) bool {
-		if items[id] == nil {
-			return false
-		}
-		gate, ok := items[id].Step.Resource.(resource.Gate)
-		return ok && gate.Kind == resource.CheckEndpoint && gate.Host == ""
-	}
-	isWorker := func(host string) bool {
-		h, _ := d.Plan.Host(host)
-		return h.IsNode() && !h.Has(inventory.RoleMaster)
-	}
-	needsWorker := func(c resource.Check) bool { return c.Kind == resource.CheckNode && isWorker(c.Host) }
-	hold := func(id model.StepID) {
-		if _, waits := reasons[id]; !waits {
-			reasons[id] = postponement{"waits for " + root, root}
-		}
-	}
-	for _, item := range d.Items {
-		s := item.Step
-		gate, _ := s.Resource.(resource.Gate)
-		usesAPI := s.Resource.ID() == layout.UnitID(layout.KubeProxyUnit) || slices.ContainsFunc(s.After, isEndpoint)
-		if item.Change.Action != resource.NoOp && (isEndpoint(s.ID()) || needsWorker(gate.Check) || usesAPI && isWorker(s.Host)) {
-			hold(s.ID())
-		}
-	}
-	for _, turn := range d.Turns {
-		if slices.ContainsFunc(items[turn.Step].Step.Rollout.After, needsWorker) {
-			hold(turn.Step)
-		}
-	}
-}
-
 // unreachableControlPlaneNode returns an unreachable control-plane node, or "".
 func (d *Delta) unreachableControlPlaneNode() string {
 	for _, host := range d.Skipped() {

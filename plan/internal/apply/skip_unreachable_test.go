@@ -396,54 +396,6 @@ func TestSkipUnreachableLoadBalancer(t *testing.T) {
 	})
 }
 
-// Workers can't reach the API while the endpoint's host is down. Their services would fail the
-// health checks after a restart, even though nothing is wrong with the change.
-func TestSkipPostponesWorkersWithoutEndpoint(t *testing.T) {
-	for name, c := range map[string]struct {
-		balancers     int
-		vip, renewNow bool
-		edit          func(*plantest.Draft)
-		postponed     plan.StepID // "" if the workers still reach the API
-	}{
-		"renewal":          {balancers: 1, renewNow: true, postponed: "worker-0/unit:kube-proxy.service"},
-		"kubelet flag":     {balancers: 1, edit: func(d *plantest.Draft) { d.Args["kubelet"] = "3" }, postponed: "worker-0/unit:kubelet.service"},
-		"new worker":       {balancers: 1, edit: func(d *plantest.Draft) { d.Workers++ }, postponed: "worker-1/unit:kubelet.service"},
-		"two, without vip": {balancers: 2, renewNow: true, postponed: "worker-0/unit:kubelet.service"},
-		"two, with vip":    {balancers: 2, vip: true, renewNow: true},
-		"local":            {renewNow: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			plantest.Story(t, func(rt *rapid.T) {
-				d := plantest.Draft{Masters: 3, Workers: 1, Runtime: "containerd", Network: "\"routes\" {}", Kubernetes: 2, Etcd: 7, Balancers: c.balancers, VIP: c.vip, Args: map[string]string{}}
-				w := plantest.NewWorld(t, plantest.ModelCA())
-				w.Install(plantest.CompileWith(t, plantest.LoadDraft(t, d), plantest.ModelCA()))
-				w.PowerCut("master-0")
-				if c.edit != nil {
-					c.edit(&d)
-				}
-				p := plantest.CompileWith(t, plantest.LoadDraft(t, d), plantest.ModelCA())
-				if c.renewNow {
-					p = p.RenewNow()
-				}
-				delta := p.SkipUnreachable().Diff(w.Observe(p))
-				if c.postponed == "" && !slices.Contains(changedHosts(delta), "worker-0") {
-					rt.Errorf("worker-0 does not change: %v", delta.Later)
-				}
-				if c.postponed != "" && !slices.ContainsFunc(delta.Later, func(l plan.Postponed) bool {
-					return l.Item.Step.ID() == c.postponed && l.Reason == "waits for the API endpoint on master-0"
-				}) {
-					rt.Errorf("%s does not wait for the endpoint", c.postponed)
-				}
-				r := plantest.NewSimRun(rt, w, delta)
-				r.Execute()
-				if len(r.Failed) > 0 {
-					rt.Errorf("failed: %v", r.Failed)
-				}
-			})
-		})
-	}
-}
-
 // With -skip-unreachable, an apply still needs an etcd quorum. It must also lock a majority of the
 // control-plane and etcd hosts, so that no other apply can run.
 func TestSkipRequiresMajority(t *testing.T) {

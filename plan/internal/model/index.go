@@ -58,21 +58,6 @@ type View struct {
 	Leaving     []Departure      // the hosts that are being removed
 }
 
-// LostEndpoint returns the hosts through which workers reach the API, if all of them are unreachable.
-func (v View) LostEndpoint() []string {
-	inv := v.Plan.Inventory
-	var hosts []string
-	if i := slices.IndexFunc(inv.Hosts, func(h inventory.Host) bool { return h.Address == inv.NodeEndpoint().Address }); i >= 0 {
-		hosts = []string{inv.Hosts[i].Name}
-	} else if inv.LoadBalancer != nil {
-		hosts = inv.LoadBalancer.Hosts
-	}
-	if slices.ContainsFunc(hosts, func(host string) bool { return v.Unreachable[host] == nil }) {
-		return nil
-	}
-	return hosts
-}
-
 // NewIndex indexes a plan's steps, which must not change afterwards.
 func NewIndex(inv *inventory.Inventory, steps []Step, addresses []AddressRow, scope Scope, inputs Inputs) *Index {
 	x := &Index{

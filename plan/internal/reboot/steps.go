@@ -25,6 +25,7 @@ type builder struct {
 	ready   []fact.Query    // the nodes that must be Ready; none if the user has not installed a pod network yet
 	servers []resource.Gate // the health checks of the reachable API servers
 	missing []string        // the unreachable hosts that serve the cluster
+	lost    []string        // see apply.Delta.LostEndpoint
 }
 
 // addReboots adds one step for each host. A step waits for all steps of the previous batch, so a
@@ -58,7 +59,7 @@ func (d *run) addReboots(batches [][]candidate, began time.Time) {
 }
 
 func (d *run) newBuilder(began time.Time) *builder {
-	inv, b := d.Plan.Inventory, &builder{run: d, began: began}
+	inv, b := d.Plan.Inventory, &builder{run: d, began: began, lost: d.LostEndpoint()}
 	networked := inv.Network.Bridged()
 	for _, name := range d.Plan.Hosts() {
 		h, _ := d.Plan.Host(name)
@@ -116,13 +117,15 @@ func (b *builder) item(h candidate, batch []string) model.Item {
 		rollout.Before = slices.DeleteFunc(rollout.Before, func(g resource.Gate) bool { return g.Kind != resource.CheckEtcdWithout })
 		rollout.Evacuate, r.VIP = "", netip.Addr{}
 	}
-	if !r.Finish && len(b.missing) > 0 && servesCluster(inv, h.Host) {
-		b.Problems = append(b.Problems, model.Problem{Code: "reboot-unreachable", Host: h.Name, Summary: fmt.Sprintf("can't be rebooted while %s is unreachable", strings.Join(b.missing, " or ")),
-			Hint: "make all control-plane nodes, etcd members and load balancers reachable, or select only workers with -limit"})
-	} else if lost := b.LostEndpoint(); b.Plan.SkipsUnreachable && !r.Finish && len(lost) > 0 && h.IsNode() {
-		names := strings.Join(lost, " or ")
-		b.Problems = append(b.Problems, model.Problem{Code: "reboot-unreachable", Host: h.Name, Summary: fmt.Sprintf("can't be rebooted while %s is unreachable", names),
-			Hint: "make " + names + " reachable, so that workers can connect to the API"})
+	refuse := func(missing []string, hint string) {
+		b.Problems = append(b.Problems, model.Problem{Code: "reboot-unreachable", Host: h.Name, Summary: fmt.Sprintf("can't be rebooted while %s is unreachable", strings.Join(missing, " or ")), Hint: hint})
+	}
+	switch {
+	case r.Finish:
+	case len(b.lost) > 0 && h.IsNode():
+		refuse(b.lost, "make "+strings.Join(b.lost, " or ")+" reachable, so that workers can connect to the API")
+	case len(b.missing) > 0 && servesCluster(inv, h.Host):
+		refuse(b.missing, "make all control-plane nodes, etcd members and load balancers reachable, or select only workers with -limit")
 	}
 	b.checkDrain(rollout.Evacuate)
 	change, _ := r.Diff(fact.Set{}) // a reboot's Diff reads no facts and can't fail

@@ -1,0 +1,96 @@
+package apply
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/layout"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/inventory"
+	"github.com/kinstall/kinstall/plan/resource"
+)
+
+// EndpointQuery is the name of the query that prints a line if a worker can connect to the API
+// endpoint.
+const EndpointQuery = "endpoint-answers"
+
+// endpointQueries returns the query that LostEndpoint needs from a host.
+func endpointQueries(p *model.Index, h inventory.Host) []fact.Query {
+	if !p.SkipsUnreachable || !isWorker(h) || p.Inventory.BalancesLocally() {
+		return nil
+	}
+	endpoint := p.Inventory.Cluster.Endpoint
+	return []fact.Query{{Kind: fact.KindCondition, Name: EndpointQuery, Args: []string{endpoint.Host + "/" + strconv.Itoa(endpoint.Port)},
+		Script: `if timeout 3 bash -c ': <>"/dev/tcp/$0"' "$1" 2>/dev/null; then echo connected; fi`}}
+}
+
+// isWorker reports whether a host is a node without an API server of its own.
+func isWorker(h inventory.Host) bool { return h.IsNode() && !h.Has(inventory.RoleMaster) }
+
+// LostEndpoint returns the hosts through which workers reach the API, if the run skips all of them.
+// It returns nil if a worker still connects, as it does if only SSH has failed.
+func (d *Delta) LostEndpoint() []string {
+	inv, skipped := d.Plan.Inventory, d.Skipped()
+	var hosts []string
+	if inv.LoadBalancer != nil {
+		hosts = inv.LoadBalancer.Hosts
+	}
+	for _, h := range inv.Hosts {
+		if connected, _ := d.Observed.Facts(h.Name).Condition(EndpointQuery); len(connected) > 0 {
+			return nil
+		}
+		if h.Address == inv.NodeEndpoint().Address {
+			hosts = []string{h.Name}
+		}
+	}
+	if slices.ContainsFunc(hosts, func(host string) bool { return !slices.Contains(skipped, host) }) {
+		return nil
+	}
+	return hosts
+}
+
+// postponeWithoutEndpoint postpones the changes that can't succeed, or can't be checked, while the
+// API endpoint is lost. Steps that only verify still run, so that a broken node fails the apply.
+func (d *Delta) postponeWithoutEndpoint(reasons map[model.StepID]postponement) {
+	lost := d.LostEndpoint()
+	if len(lost) == 0 {
+		return
+	}
+	root := "the API endpoint on " + strings.Join(lost, " or ")
+	hold := func(id model.StepID) {
+		if _, waits := reasons[id]; !waits {
+			reasons[id] = postponement{"waits for " + root, root}
+		}
+	}
+	onWorker := func(host string) bool {
+		h, _ := d.Plan.Host(host)
+		return isWorker(h)
+	}
+	endpoint := model.NewStepID(model.Cluster, resource.Gate{Check: resource.Check{Kind: resource.CheckEndpoint}}.ID())
+	for _, item := range d.Items {
+		s := item.Step
+		if item.Change.Action == resource.NoOp || item.Change.Action == resource.Verify {
+			continue
+		}
+		needs := s.ID() == endpoint || slices.Contains(s.After, endpoint)
+		switch r := s.Resource.(type) {
+		case resource.Drain:
+			needs = true
+		case resource.Gate:
+			needs = needs || r.Kind == resource.CheckNode && onWorker(r.Host)
+		case resource.Unit:
+			needs = needs || r.Name == layout.KubeProxyUnit && onWorker(s.Host)
+		}
+		if needs {
+			hold(s.ID())
+		}
+	}
+	items := model.ItemsByID(d.Items)
+	for _, turn := range d.Turns {
+		if turn.Group == model.GroupWorkerRuntimes && !turn.Unchanged && onWorker(items[turn.Step].Step.Host) {
+			hold(turn.Step)
+		}
+	}
+}

@@ -1,0 +1,95 @@
+package apply_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/kinstall/kinstall/plan"
+	"github.com/kinstall/kinstall/plan/fact"
+	"github.com/kinstall/kinstall/plan/internal/apply"
+	"github.com/kinstall/kinstall/plan/internal/component"
+	"github.com/kinstall/kinstall/plan/internal/model"
+	"github.com/kinstall/kinstall/plan/internal/plantest"
+)
+
+// Workers can't reach the API while the endpoint's host is down. Their services would fail the
+// health checks after a restart, even though nothing is wrong with the change.
+func TestSkipPostponesWorkersWithoutEndpoint(t *testing.T) {
+	for name, c := range map[string]struct {
+		balancers     int
+		vip, renewNow bool
+		edit          func(*plantest.Draft)
+		postponed     plan.StepID // "" if the workers still reach the API
+	}{
+		"renewal":          {balancers: 1, renewNow: true, postponed: "worker-0/unit:kube-proxy.service"},
+		"kubelet flag":     {balancers: 1, edit: func(d *plantest.Draft) { d.Args["kubelet"] = "3" }, postponed: "worker-0/unit:kubelet.service"},
+		"runtime":          {balancers: 1, edit: func(d *plantest.Draft) { d.Containerd = "2.4.1" }, postponed: "worker-0/unit:containerd.service"},
+		"label":            {balancers: 1, edit: func(d *plantest.Draft) { d.Labels = map[int]string{0: "north"} }, postponed: "(cluster)/node:worker-0"},
+		"new worker":       {balancers: 1, edit: func(d *plantest.Draft) { d.Workers++ }, postponed: "worker-2/unit:kubelet.service"},
+		"removed worker":   {balancers: 1, edit: func(d *plantest.Draft) { d.Workers-- }, postponed: "(cluster)/drain:worker-1"},
+		"two, without vip": {balancers: 2, renewNow: true, postponed: "worker-0/unit:kubelet.service"},
+		"two, with vip":    {balancers: 2, vip: true, renewNow: true},
+		"local":            {renewNow: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			plantest.Story(t, func(rt *rapid.T) {
+				d := plantest.Draft{Masters: 3, Workers: 2, Runtime: "containerd", Network: "\"routes\" {}", Kubernetes: 2, Etcd: 7, Balancers: c.balancers, VIP: c.vip, Args: map[string]string{}}
+				w := plantest.NewWorld(t, plantest.ModelCA())
+				w.Install(plantest.CompileWith(t, plantest.LoadDraft(t, d), plantest.ModelCA()))
+				w.PowerCut("master-0")
+				if c.edit != nil {
+					c.edit(&d)
+				}
+				p := plantest.CompileWith(t, plantest.LoadDraft(t, d), plantest.ModelCA()).SkipUnreachable()
+				if c.renewNow {
+					p = p.RenewNow()
+				}
+				delta := p.Diff(w.Observe(p))
+				if c.postponed == "" && !slices.Contains(changedHosts(delta), "worker-0") {
+					rt.Errorf("worker-0 does not change: %v", delta.Later)
+				}
+				if c.postponed != "" && !waitsForEndpoint(delta, c.postponed) {
+					rt.Errorf("%s does not wait for the endpoint", c.postponed)
+				}
+				r := plantest.NewSimRun(rt, w, delta)
+				r.Execute()
+				if len(r.Failed) > 0 {
+					rt.Errorf("failed: %v", r.Failed)
+				}
+			})
+		})
+	}
+}
+
+// A load balancer may still serve although kinstall can't log in to its host.
+func TestSkipAsksWorkersForEndpoint(t *testing.T) {
+	w := plantest.Living(t, plantest.Load(t, "lab"))
+	w.PowerCut("emei")
+	inv := plantest.Load(t, "lab")
+	inv.DNS.Replicas = 3
+	inv.KubeProxy.Mode = "nftables"
+	p := plantest.CompileWith(t, inv, plantest.ModelCA()).SkipUnreachable()
+	key := fact.Key{Kind: fact.KindCondition, Name: apply.EndpointQuery}
+	if !slices.ContainsFunc(p.Queries("huashan"), func(q fact.Query) bool { return q.Key() == key }) {
+		t.Error("the worker is not queried")
+	}
+	for lost, answer := range map[bool][]string{true: nil, false: {"connected"}} {
+		observed := w.Observe(p)
+		observed.Facts("huashan").Put(key, answer)
+		delta := p.Diff(observed)
+		for _, id := range []plan.StepID{"huashan/unit:kube-proxy.service", model.NewStepID(plan.Cluster, component.DNSDeployment)} {
+			if waitsForEndpoint(delta, id) != lost {
+				t.Errorf("with the answer %q, %s is postponed: %t", answer, id, !lost)
+			}
+		}
+	}
+}
+
+func waitsForEndpoint(d *plan.Delta, id plan.StepID) bool {
+	return slices.ContainsFunc(d.Later, func(l plan.Postponed) bool {
+		return l.Item.Step.ID() == id && strings.HasPrefix(l.Reason, "waits for the API endpoint on ")
+	})
+}
