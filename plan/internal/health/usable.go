@@ -173,6 +173,7 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 				"processes on the host can't reach the API at its service address, although its pods can")
 		}
 	}
+	explainDeadEndpoints(inv, o, all)
 	if dnsKnown == nil && !available && served && (complete || networked) {
 		text, hint := "none of its pods is ready", ""
 		for _, pod := range dns {
@@ -195,6 +196,22 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 			Text: "only " + ready + " are ready: " + pod.Name + ": " + cmp.Or(pod.Trouble, "not ready yet"), Hint: fact.Hint(pod.Trouble)})
 	}
 	return all
+}
+
+// explainDeadEndpoints replaces the hints about Services if a node may have just gone down. Its pods
+// and its API server stay endpoints until the cluster notices.
+func explainDeadEndpoints(inv *inventory.Inventory, o model.Observed, all []Unusable) {
+	var silent []string
+	for _, h := range inv.Nodes() {
+		if node, _ := o.Cluster.Node(h.Name); node.Ready && o.Hosts[h.Name].Err != nil {
+			silent = append(silent, h.Name)
+		}
+	}
+	for i, u := range all {
+		if len(silent) > 0 && slices.Contains([]string{"pods-cant-reach-api", "pods-cant-reach-dns", "host-cant-reach-services"}, u.Code) {
+			all[i].Hint = "Services still use " + model.SomeHosts(silent) + ", which kinstall can't reach. The cluster stops using a failed node within about a minute; check again then"
+		}
+	}
 }
 
 // unreadyNodeDNS reports the first pod of CoreDNS's DaemonSet that is not ready, although its node is.
