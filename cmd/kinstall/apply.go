@@ -116,7 +116,7 @@ func (a *app) apply(c *cli.Context) error {
 		if err == nil {
 			err = a.saveKubeconfig(c, s)
 		}
-		return cmp.Or(err, incomplete(s.Delta))
+		return cmp.Or(err, applyExit(s.Delta))
 	}
 	if err := a.authorize(c, s.Delta, c.Bool("yes") || approved != nil, "\nApply these changes? Only 'yes' is accepted: ", "yes"); err != nil {
 		return err
@@ -125,7 +125,7 @@ func (a *app) apply(c *cli.Context) error {
 	if err = a.reportResult(c, file, approved, s.Delta, report, err); err == nil {
 		err = a.saveKubeconfig(c, s)
 	}
-	return cmp.Or(err, incomplete(s.Delta))
+	return cmp.Or(err, applyExit(s.Delta))
 }
 
 // showBeforeApply prints the changes that apply is about to make. If the user passed a saved plan,

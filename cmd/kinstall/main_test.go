@@ -397,6 +397,10 @@ func TestCommandOutput(t *testing.T) {
 		{name: "apply-skip-unreachable", setup: shaolinIsDown, args: []string{"apply", "lab.hcl", "-yes", "-skip-unreachable"}},
 		{name: "apply-skip-unreachable-json", setup: shaolinIsDown, args: []string{"apply", "lab.hcl", "-yes", "-skip-unreachable", "-json"}},
 		{name: "apply-skip-unreachable-none", setup: emeiIsDown, args: []string{"apply", "lab.hcl", "-yes", "-skip-unreachable"}},
+		{name: "apply-skip-unreachable-endpoint", setup: func(th *testHarness) {
+			healthyCluster(th)
+			emeiIsDown(th)
+		}, args: []string{"apply", "lab.hcl", "-yes", "-skip-unreachable"}, code: exit.Failure},
 		{name: "apply-skip-unreachable-quorum", setup: func(th *testHarness) {
 			emeiIsDown(th)
 			th.fleet.unreachable["wudang"] = errors.New("wudang: connect to 10.24.138.208:22: no route to host")

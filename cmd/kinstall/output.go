@@ -125,6 +125,16 @@ func incomplete(d *plan.Delta) error {
 		Advice: "the plan's health section has the reasons"}
 }
 
+// applyExit returns the error that sets the exit code of an apply whose steps have all succeeded.
+func applyExit(d *plan.Delta) error {
+	for _, f := range d.Health {
+		if f.Code == "endpoint-down" {
+			return cmp.Or[error](incomplete(d), &exit.Error{Code: exit.Failure, Err: errors.New(f.Summary), Advice: f.Hint})
+		}
+	}
+	return incomplete(d)
+}
+
 // blockingError returns an error if problems or unreachable hosts prevent the apply, and otherwise
 // nil. If at least one host is reachable, the error's hint suggests -skip-unreachable. The argument
 // approved is nil unless the command applies a saved plan.

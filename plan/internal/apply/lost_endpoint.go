@@ -52,7 +52,7 @@ func (d *Delta) LostEndpoint() []string {
 }
 
 // postponeWithoutEndpoint postpones the changes that can't succeed, or can't be checked, while the
-// API endpoint is lost. Steps that only verify still run, so that a broken node fails the apply.
+// API endpoint is lost. It reports the outage if workers have already joined.
 func (d *Delta) postponeWithoutEndpoint(reasons map[model.StepID]postponement) {
 	lost := d.LostEndpoint()
 	if len(lost) == 0 {
@@ -68,10 +68,18 @@ func (d *Delta) postponeWithoutEndpoint(reasons map[model.StepID]postponement) {
 		h, _ := d.Plan.Host(host)
 		return isWorker(h)
 	}
+	joined := slices.ContainsFunc(d.Plan.HostNames, func(host string) bool {
+		node, _ := d.Observed.Cluster.Node(host)
+		return node.Exists && onWorker(host)
+	})
+	if joined {
+		d.Health = append(d.Health, model.HealthFinding{Code: "endpoint-down", Host: model.Cluster, Summary: "workers can't connect to " + root,
+			Hint: "start " + strings.Join(lost, " or ") + ". Or move the endpoint to another host, with load_balancer.hosts or cluster.endpoint, and apply with -skip-unreachable"})
+	}
 	endpoint := model.NewStepID(model.Cluster, resource.Gate{Check: resource.Check{Kind: resource.CheckEndpoint}}.ID())
 	for _, item := range d.Items {
 		s := item.Step
-		if item.Change.Action == resource.NoOp || item.Change.Action == resource.Verify {
+		if item.Change.Action == resource.NoOp {
 			continue
 		}
 		needs := s.ID() == endpoint || slices.Contains(s.After, endpoint)
@@ -79,7 +87,7 @@ func (d *Delta) postponeWithoutEndpoint(reasons map[model.StepID]postponement) {
 		case resource.Drain:
 			needs = true
 		case resource.Gate:
-			needs = needs || r.Kind == resource.CheckNode && onWorker(r.Host)
+			needs = needs || r.Kind == resource.CheckNode && onWorker(r.Host) || r.Kind == resource.CheckUsable && joined
 		case resource.Unit:
 			needs = needs || r.Name == layout.KubeProxyUnit && onWorker(s.Host)
 		}
@@ -89,7 +97,7 @@ func (d *Delta) postponeWithoutEndpoint(reasons map[model.StepID]postponement) {
 	}
 	items := model.ItemsByID(d.Items)
 	for _, turn := range d.Turns {
-		if turn.Group == model.GroupWorkerRuntimes && !turn.Unchanged && onWorker(items[turn.Step].Step.Host) {
+		if turn.Group == model.GroupWorkerRuntimes && onWorker(items[turn.Step].Step.Host) {
 			hold(turn.Step)
 		}
 	}

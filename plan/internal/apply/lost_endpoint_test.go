@@ -13,6 +13,7 @@ import (
 	"github.com/kinstall/kinstall/plan/internal/component"
 	"github.com/kinstall/kinstall/plan/internal/model"
 	"github.com/kinstall/kinstall/plan/internal/plantest"
+	"github.com/kinstall/kinstall/plan/resource"
 )
 
 // Workers can't reach the API while the endpoint's host is down. Their services would fail the
@@ -54,6 +55,9 @@ func TestSkipPostponesWorkersWithoutEndpoint(t *testing.T) {
 				if c.postponed != "" && !waitsForEndpoint(delta, c.postponed) {
 					rt.Errorf("%s does not wait for the endpoint", c.postponed)
 				}
+				if found := slices.ContainsFunc(delta.Health, func(f plan.HealthFinding) bool { return f.Code == "endpoint-down" }); found != (c.postponed != "") {
+					rt.Errorf("findings: %v", delta.Health)
+				}
 				r := plantest.NewSimRun(rt, w, delta)
 				r.Execute()
 				if len(r.Failed) > 0 {
@@ -62,6 +66,30 @@ func TestSkipPostponesWorkersWithoutEndpoint(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Every API server must serve a certificate for the new load balancer's address. It reloads that
+// file without a restart, so no other server has to take over.
+func TestSkipMovesLoadBalancer(t *testing.T) {
+	plantest.Story(t, func(rt *rapid.T) {
+		w := plantest.Living(t, plantest.Load(t, "lab"))
+		w.PowerCut("emei")
+		inv := plantest.Load(t, "lab")
+		shaolin, _ := inv.Host("shaolin")
+		inv.LoadBalancer.Hosts, inv.Cluster.Endpoint.Address = []string{shaolin.Name}, shaolin.Address
+		p := plantest.CompileWith(t, inv, plantest.ModelCA()).SkipUnreachable()
+		delta := p.Diff(w.Observe(p))
+		id := plan.NewStepID("wudang", resource.Certificate{Path: plan.APIServerCertificate}.ID())
+		if item, ok := plantest.ItemsOf(delta)[id]; !ok || !item.Change.Changes() {
+			rt.Errorf("%s does not change", id)
+		}
+		r := plantest.NewSimRun(rt, w, delta)
+		r.Execute()
+		r.Finished()
+		if len(r.Failed) > 0 {
+			rt.Errorf("failed: %v", r.Failed)
+		}
+	})
 }
 
 // A load balancer may still serve although kinstall can't log in to its host.
