@@ -198,7 +198,7 @@ func Failures(p *model.Index, o model.Observed) []Unusable {
 	return all
 }
 
-// explainDeadEndpoints replaces the hints about Services if a node may have just gone down. Its pods
+// explainDeadEndpoints extends the hints about Services if a node may have just gone down. Its pods
 // and its API server stay endpoints until the cluster notices.
 func explainDeadEndpoints(inv *inventory.Inventory, o model.Observed, all []Unusable) {
 	var silent []string
@@ -209,7 +209,7 @@ func explainDeadEndpoints(inv *inventory.Inventory, o model.Observed, all []Unus
 	}
 	for i, u := range all {
 		if len(silent) > 0 && slices.Contains([]string{"pods-cant-reach-api", "pods-cant-reach-dns", "host-cant-reach-services"}, u.Code) {
-			all[i].Hint = "Services still use " + model.SomeHosts(silent) + ", which kinstall can't reach. The cluster stops using a failed node within about a minute; check again then"
+			all[i].Hint = "kinstall can't reach " + model.SomeHosts(silent) + ". Services use a failed node until the cluster notices, so check again in a minute. If the failure remains: " + u.Hint
 		}
 	}
 }

@@ -88,7 +88,7 @@ func TestFailuresThatBreakPods(t *testing.T) {
 		{name: "an endpoint of a node that just went down", found: func(o plan.Observed) {
 			view(fact.PodView{API: fact.Answers, Host: fact.Silent, DNS: fact.Answers})(o)
 			o.Hosts[second] = plan.Observation{Err: errors.New("no route to host")}
-		}, want: "node " + first + ": processes on the host can't reach the API at its service address, although its pods can", hint: "Services still use " + second},
+		}, want: "node " + first + ": processes on the host can't reach the API at its service address, although its pods can", hint: "check again in a minute. If the failure remains: a host without a default route"},
 		{name: "who refuses is reached", found: view(fact.PodView{API: fact.Answers, DNS: fact.Answers, Peers: map[string]fact.Reply{"10.244.0.2": fact.Refuses}})},
 		{name: "the API", found: view(fact.PodView{API: fact.Silent, DNS: fact.Silent}), want: noAPI, hint: "the cause is unknown"},
 		{name: "no Service rules", found: view(fact.PodView{API: fact.Silent, Host: fact.Silent, DNS: fact.Silent, Evidence: []string{"no-rules"}}), want: noAPI, hint: "`systemctl restart kube-proxy`"},
