@@ -51,8 +51,22 @@ func (d *Delta) LostEndpoint() []string {
 	return hosts
 }
 
+// losesAddressOf reports whether a step removes the address of one of the hosts from a certificate.
+func (d *Delta) losesAddressOf(s *model.Step, hosts []string) bool {
+	wanted, ok := s.Resource.(resource.Certificate)
+	if !ok {
+		return false
+	}
+	file, _ := d.Observed.Facts(s.Host).File(wanted.Path)
+	current, err := resource.ParseCertificate(file.Content)
+	return err == nil && slices.ContainsFunc(hosts, func(name string) bool {
+		h, _ := d.Plan.Host(name)
+		return current.VerifyHostname(h.Address.String()) == nil && !slices.Contains(wanted.Addresses, h.Address.String())
+	})
+}
+
 // postponeWithoutEndpoint postpones the changes that can't succeed, or can't be checked, while the
-// API endpoint is lost. It reports the outage if workers have already joined.
+// API endpoint is lost. It reports the outage if a reachable worker has already joined.
 func (d *Delta) postponeWithoutEndpoint(reasons map[model.StepID]postponement) {
 	lost := d.LostEndpoint()
 	if len(lost) == 0 {
@@ -70,7 +84,7 @@ func (d *Delta) postponeWithoutEndpoint(reasons map[model.StepID]postponement) {
 	}
 	joined := slices.ContainsFunc(d.Plan.HostNames, func(host string) bool {
 		node, _ := d.Observed.Cluster.Node(host)
-		return node.Exists && onWorker(host)
+		return node.Exists && onWorker(host) && d.Unreachable[host] == nil
 	})
 	if joined {
 		d.Health = append(d.Health, model.HealthFinding{Code: "endpoint-down", Host: model.Cluster, Summary: "workers can't connect to " + root,
@@ -82,10 +96,10 @@ func (d *Delta) postponeWithoutEndpoint(reasons map[model.StepID]postponement) {
 		if item.Change.Action == resource.NoOp {
 			continue
 		}
-		needs := s.ID() == endpoint || slices.Contains(s.After, endpoint)
+		needs := s.ID() == endpoint || slices.Contains(s.After, endpoint) && (joined || onWorker(s.Host))
 		switch r := s.Resource.(type) {
 		case resource.Drain:
-			needs = true
+			needs = joined
 		case resource.Gate:
 			needs = needs || r.Kind == resource.CheckNode && onWorker(r.Host) || r.Kind == resource.CheckUsable && joined
 		case resource.Unit:

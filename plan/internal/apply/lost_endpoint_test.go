@@ -92,6 +92,44 @@ func TestSkipMovesLoadBalancer(t *testing.T) {
 	})
 }
 
+// The certificate is postponed if the endpoint changes for another reason than the outage. The
+// skipped API server would not be valid for the new address, and clients still use the old one.
+func TestSkipPostponesOtherEndpointChanges(t *testing.T) {
+	d := plantest.Upgradable(36, 3)
+	d.Balancers = 2
+	w := plantest.Living(t, plantest.LoadDraft(t, d))
+	w.PowerCut("master-2")
+	for name, edit := range map[string]func(*plantest.Draft){
+		"a new vip":            func(d *plantest.Draft) { d.VIP = true },
+		"fewer load balancers": func(d *plantest.Draft) { d.Balancers = 1 },
+	} {
+		edited := d
+		edit(&edited)
+		p := plantest.CompileWith(t, plantest.LoadDraft(t, edited), plantest.ModelCA()).SkipUnreachable()
+		id := plan.NewStepID("master-0", resource.Certificate{Path: plan.APIServerCertificate}.ID())
+		if !slices.ContainsFunc(p.Diff(w.Observe(p)).Later, func(l plan.Postponed) bool { return l.Item.Step.ID() == id }) {
+			t.Errorf("with %s, %s is not postponed", name, id)
+		}
+	}
+}
+
+// Control-plane nodes don't use the endpoint, and an unreachable worker may still connect to it.
+func TestSkipNeedsNoEndpointWithoutWorkers(t *testing.T) {
+	for _, workers := range []int{0, 1} {
+		d := plantest.Upgradable(36, 3)
+		d.Workers = workers
+		w := plantest.Living(t, plantest.LoadDraft(t, d))
+		w.PowerCut("master-0")
+		w.PowerCut("worker-0")
+		inv := plantest.LoadDraft(t, d)
+		inv.DNS.Replicas = 3
+		p := plantest.CompileWith(t, inv, plantest.ModelCA()).SkipUnreachable()
+		if delta := p.Diff(w.Observe(p)); waitsForEndpoint(delta, model.NewStepID(plan.Cluster, component.DNSDeployment)) || len(delta.Health) > 0 {
+			t.Errorf("with %d workers, postponed: %d steps; findings: %v", workers, len(delta.Later), delta.Health)
+		}
+	}
+}
+
 // A load balancer may still serve although kinstall can't log in to its host.
 func TestSkipAsksWorkersForEndpoint(t *testing.T) {
 	w := plantest.Living(t, plantest.Load(t, "lab"))
