@@ -127,12 +127,15 @@ func incomplete(d *plan.Delta) error {
 
 // applyExit returns the error that sets the exit code of an apply whose steps have all succeeded.
 func applyExit(d *plan.Delta) error {
+	if err := incomplete(d); err != nil {
+		return err
+	}
 	for _, f := range d.Health {
 		if f.Code == "endpoint-down" {
-			return cmp.Or[error](incomplete(d), &exit.Error{Code: exit.Failure, Err: errors.New(f.Summary), Advice: f.Hint})
+			return &exit.Error{Code: exit.Failure, Err: errors.New(f.Summary), Advice: f.Hint}
 		}
 	}
-	return incomplete(d)
+	return nil
 }
 
 // blockingError returns an error if problems or unreachable hosts prevent the apply, and otherwise

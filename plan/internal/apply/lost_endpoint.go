@@ -22,6 +22,9 @@ func endpointQueries(p *model.Index, h inventory.Host) []fact.Query {
 		return nil
 	}
 	endpoint := p.Inventory.Cluster.Endpoint
+	if endpoint.Address.IsValid() { // the worker's /etc/hosts may have an earlier address
+		endpoint.Host = endpoint.Address.String()
+	}
 	return []fact.Query{{Kind: fact.KindCondition, Name: EndpointQuery, Args: []string{endpoint.Host + "/" + strconv.Itoa(endpoint.Port)},
 		Script: `if timeout 3 bash -c ': <>"/dev/tcp/$0"' "$1" 2>/dev/null; then echo connected; fi`}}
 }
@@ -65,54 +68,50 @@ func (d *Delta) losesAddressOf(s *model.Step, hosts []string) bool {
 	})
 }
 
-// postponeWithoutEndpoint postpones the changes that can't succeed, or can't be checked, while the
-// API endpoint is lost. It reports the outage if a reachable worker has already joined.
+// postponeWithoutEndpoint postpones the steps that need the API endpoint, if its hosts are skipped.
+// It reports an outage if that disconnects a reachable worker that has already joined the cluster.
 func (d *Delta) postponeWithoutEndpoint(reasons map[model.StepID]postponement) {
-	lost := d.LostEndpoint()
-	if len(lost) == 0 {
+	lost := strings.Join(d.LostEndpoint(), " or ")
+	if lost == "" {
 		return
 	}
-	root := "the API endpoint on " + strings.Join(lost, " or ")
-	hold := func(id model.StepID) {
-		if _, waits := reasons[id]; !waits {
-			reasons[id] = postponement{"waits for " + root, root}
-		}
+	root := "the API endpoint on " + lost
+	workers, outage := map[string]bool{}, false
+	for _, h := range d.Plan.Inventory.Hosts {
+		node, _ := d.Observed.Cluster.Node(h.Name)
+		workers[h.Name] = isWorker(h)
+		outage = outage || isWorker(h) && node.Exists && d.Plan.Covers(h.Name) && d.Unreachable[h.Name] == nil
 	}
-	onWorker := func(host string) bool {
-		h, _ := d.Plan.Host(host)
-		return isWorker(h)
-	}
-	joined := slices.ContainsFunc(d.Plan.HostNames, func(host string) bool {
-		node, _ := d.Observed.Cluster.Node(host)
-		return node.Exists && onWorker(host) && d.Unreachable[host] == nil
-	})
-	if joined {
+	if outage {
 		d.Health = append(d.Health, model.HealthFinding{Code: "endpoint-down", Host: model.Cluster, Summary: "workers can't connect to " + root,
-			Hint: "start " + strings.Join(lost, " or ") + ". Or move the endpoint to another host, with load_balancer.hosts or cluster.endpoint, and apply with -skip-unreachable"})
+			Hint: "start " + lost + ". Or move the endpoint to another host, with load_balancer.hosts or cluster.endpoint, and apply with -skip-unreachable"})
 	}
-	endpoint := model.NewStepID(model.Cluster, resource.Gate{Check: resource.Check{Kind: resource.CheckEndpoint}}.ID())
+	gate := model.NewStepID(model.Cluster, resource.Gate{Check: resource.Check{Kind: resource.CheckEndpoint}}.ID())
 	for _, item := range d.Items {
 		s := item.Step
-		if item.Change.Action == resource.NoOp {
+		if _, waits := reasons[s.ID()]; waits || item.Change.Action == resource.NoOp {
 			continue
 		}
-		needs := s.ID() == endpoint || slices.Contains(s.After, endpoint) && (joined || onWorker(s.Host))
-		switch r := s.Resource.(type) {
-		case resource.Drain:
-			needs = joined
-		case resource.Gate:
-			needs = needs || r.Kind == resource.CheckNode && onWorker(r.Host) || r.Kind == resource.CheckUsable && joined
-		case resource.Unit:
-			needs = needs || r.Name == layout.KubeProxyUnit && onWorker(s.Host)
-		}
-		if needs {
-			hold(s.ID())
+		if s.ID() == gate || slices.Contains(s.After, gate) && (outage || workers[s.Host]) || outage && needsConnectedWorkers(s, workers) {
+			reasons[s.ID()] = postponement{"waits for " + root, root}
 		}
 	}
-	items := model.ItemsByID(d.Items)
-	for _, turn := range d.Turns {
-		if turn.Group == model.GroupWorkerRuntimes && onWorker(items[turn.Step].Step.Host) {
-			hold(turn.Step)
-		}
+}
+
+// needsConnectedWorkers reports whether a step is unsafe, or would fail, while the workers can't
+// reach the API.
+func needsConnectedWorkers(s *model.Step, workers map[string]bool) bool {
+	switch r := s.Resource.(type) {
+	case resource.Drain:
+		return true
+	case resource.Gate:
+		return r.Kind == resource.CheckUsable || r.Kind == resource.CheckNode && workers[r.Host]
+	case resource.Unit:
+		return workers[s.Host] && s.Rollout != nil && (s.Rollout.Group == model.GroupWorkerRuntimes || s.Rollout.Group == model.GroupProxies)
+	case resource.Block: // the endpoint's name may still resolve to an earlier address that works
+		return workers[s.Host] && r.Path == "/etc/hosts"
+	case resource.File:
+		return workers[s.Host] && r.Path == layout.NamesFile
 	}
+	return false
 }

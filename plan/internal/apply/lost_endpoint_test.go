@@ -92,6 +92,24 @@ func TestSkipMovesLoadBalancer(t *testing.T) {
 	})
 }
 
+// Workers keep their working endpoint if the inventory moves it to a host that is down.
+func TestSkipMovesNoWorkerToLostEndpoint(t *testing.T) {
+	w := plantest.Living(t, plantest.Load(t, "lab"))
+	w.PowerCut("wudang")
+	inv := plantest.Load(t, "lab")
+	wudang, _ := inv.Host("wudang")
+	inv.LoadBalancer.Hosts, inv.Cluster.Endpoint.Address = []string{wudang.Name}, wudang.Address
+	p := plantest.CompileWith(t, inv, plantest.ModelCA()).SkipUnreachable()
+	if slices.Contains(changedHosts(p.Diff(w.Observe(p))), "huashan") {
+		t.Error("the worker changes")
+	}
+	for _, q := range p.Queries("huashan") {
+		if q.Name == apply.EndpointQuery && !strings.HasPrefix(q.Args[0], wudang.Address.String()+"/") {
+			t.Errorf("the worker tests %s, which may be the old endpoint", q.Args[0])
+		}
+	}
+}
+
 // The certificate is postponed if the endpoint changes for another reason than the outage. The
 // skipped API server would not be valid for the new address, and clients still use the old one.
 func TestSkipPostponesOtherEndpointChanges(t *testing.T) {

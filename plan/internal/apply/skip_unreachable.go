@@ -122,11 +122,12 @@ func (d *Delta) TooFew() []model.Problem {
 }
 
 // excludeFromGates changes the cluster-wide health checks so that they ignore the unreachable
-// hosts. So does the update of a serving certificate, if the endpoint leaves such a host. Clients
-// then need the new address in that certificate, and the API server reloads it without a restart.
+// hosts.
 func (d *Delta) excludeFromGates(missing []string) {
 	away := func(host string) bool { return slices.Contains(missing, host) }
 	for i := range d.Items {
+		// If the endpoint moves away from such a host, clients need the new serving certificates now.
+		// An API server reloads its certificate without a restart, so no other server must take over.
 		if s := d.Items[i].Step; s.Rollout != nil && d.losesAddressOf(s, missing) {
 			r := *s.Rollout // copy, because the plan must not change
 			r.Before = slices.DeleteFunc(slices.Clone(r.Before), func(g resource.Gate) bool { return away(g.Host) })
