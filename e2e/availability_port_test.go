@@ -40,13 +40,19 @@ func TestAvailabilityAPIPort(t *testing.T) {
 	for _, host := range balancers {
 		w.edit(t, `host "`+host+`" {`, `host "`+host+`" {`+"\nroles = [\"etcd\", \"control-plane\"]")
 	}
-	// balanced fails if only the holder's own API server answers.
-	balanced := func(t *testing.T) {
+	// unbalanced describes a host that reaches only one API server, as it does without the redirect.
+	unbalanced := func(t *testing.T) string {
 		for _, host := range masters {
 			servers := w.ssh(t, host, "for _ in $(seq 12); do openssl s_client -connect "+vip+" </dev/null 2>/dev/null | openssl x509 -noout -serial; done | sort -u")
 			if !strings.Contains(servers, "\n") {
-				t.Errorf("%s reaches only one API server: %s", host, servers)
+				return host + " reaches only one API server: " + servers
 			}
+		}
+		return ""
+	}
+	balanced := func(t *testing.T) {
+		if problem := unbalanced(t); problem != "" {
+			t.Error(problem)
 		}
 	}
 	tell(t, []chapter{
@@ -70,11 +76,17 @@ func TestAvailabilityAPIPort(t *testing.T) {
 			if p := ended(); p.Away() > awayAtMost {
 				t.Errorf("the API was away for %s", p.Away())
 			}
+			for _, host := range balancers {
+				if host != holder && !strings.Contains(w.ssh(t, host, "iptables -t nat -S"), "--to-destination "+sharedAddress+":8443") {
+					t.Errorf("%s does not redirect port 6443", host)
+				}
+			}
 			if err := w.lab.Start(t.Context(), holder); err != nil {
 				t.Fatal(err)
 			}
 			w.settles(t, 3*time.Minute, "after the power failure")
-			balanced(t)
+			// Two servers have just booted. Each gets new connections after it has been ready for 30 seconds.
+			t.Log("balanced after", eventually(t, time.Minute, "several API servers answer", func() string { return unbalanced(t) }))
 		}},
 	})
 }
